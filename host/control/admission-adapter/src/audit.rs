@@ -27,11 +27,12 @@ pub use supervisor::Supervisor;
 
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::user::GROUP_MASTERS;
-use orlop_client::WriteOptions;
 use orlop_client::admission::AdmissionRequest;
 
 /// The user that writes reports.
 pub const USER: &str = "system:plugin-auditor";
+/// The field manager of its writes.
+const FIELD_MANAGER: &str = "orlop-plugin-auditor";
 
 /// Whether an audit makes this request. A policy for all resources must not deny its own reports.
 pub(super) fn writes_report(request: &AdmissionRequest) -> bool {
@@ -41,8 +42,4 @@ pub(super) fn writes_report(request: &AdmissionRequest) -> bool {
 /// The user in whose name a stored object is checked.
 pub(super) fn requester() -> UserInfo {
     UserInfo::new(auditor::REQUESTER, ["system:authenticated"])
-}
-
-fn write_options() -> WriteOptions {
-    WriteOptions { field_manager: "orlop-plugin-auditor".to_owned(), ..WriteOptions::default() }
 }

@@ -3,16 +3,14 @@
 use super::chain::is_namespace;
 use super::failure::{self, Cause};
 use super::{PluginAdmission, audit, matching};
-use orlop_apimachinery::{Gvr, Status};
-use orlop_client::Confinement;
-use orlop_client::ResourceRef;
+use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Verdict};
+use orlop_client::{Confinement, DynamicApi};
 use orlop_plugin_set::PluginSet;
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::selection::Selection;
+use orlop_types::resources::NAMESPACES;
 use std::time::Instant;
-
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// Selects plugins by the names of their objects.
 type Filter<'a> = dyn Fn(&str) -> bool + Sync + 'a;
@@ -117,7 +115,8 @@ impl PluginAdmission {
             }
             _ if request.namespace.is_empty() || !selection.has_namespaces() => true,
             _ => {
-                let stored = self.client.get(ResourceRef::new(&NAMESPACES, "", &request.namespace)).await;
+                let stored =
+                    DynamicApi::dynamic(&*self.client, &NAMESPACES, "").get(&request.namespace).await;
                 let namespace = stored.ok().and_then(|stored| stored.parse().ok());
                 namespace.is_none_or(|namespace| selection.takes_namespace(&namespace))
             }

@@ -8,18 +8,19 @@ use super::chain::Link;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use orlop_apimachinery::Object;
-use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{Api, ApiClient, ApiError, Cache, Informer, ListOptions, Patch};
 use orlop_plugin::Kind;
-use orlop_plugin_set::object::PLUGINS;
+use orlop_plugin_api::{Plugin, PluginStatus};
 use orlop_queries::{List, Read};
+use orlop_types::resources::PLUGINS;
+use orlop_types::{Decode, DecodeError};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-const FIELD: &str = "status.sharedLists";
 /// The index, and its only value, of the disabled Plugins that still have a record.
 const DISABLED: &str = "disabled";
 /// A longer query is not recorded, because its conditions may come from a tenant's object.
@@ -43,9 +44,8 @@ impl PluginAdmission {
     async fn follow_learned_lists(self: Arc<Self>, client: Arc<dyn ApiClient>) {
         let changed = Arc::new(Notify::new());
         let notify = changed.clone();
-        let index = |plugin: &Object| {
-            Vec::from_iter(plugin.written(FIELD).filter(|_| is_disabled(plugin)).map(|_| DISABLED.to_owned()))
-        };
+        let index =
+            |plugin: &Object| Vec::from_iter(reported(is_obsolete(plugin)).then(|| DISABLED.to_owned()));
         let (plugins, following) = Informer::new(client.clone(), PLUGINS.clone(), ListOptions::default())
             .with_index(DISABLED, Box::new(index))
             .with_handler(Box::new(move |_| notify.notify_one()))
@@ -85,7 +85,7 @@ async fn sync(client: &dyn ApiClient, plugins: &Cache, readers: &[Arc<Link>]) ->
         plugins.by_index(DISABLED, DISABLED).into_iter().map(|plugin| (plugin, None)).collect();
     for link in readers {
         if let Some(plugin) = plugins.get("", &link.active.object)
-            && let Some(record) = merge(link, &plugin)
+            && let Some(record) = reported(merge(link, &plugin))
         {
             writes.push((plugin, Some(record)));
         }
@@ -105,35 +105,46 @@ async fn sync(client: &dyn ApiClient, plugins: &Cache, readers: &[Arc<Link>]) ->
 }
 
 /// Adopts the recorded lists. Returns a new record if this master knows more of them.
-fn merge(link: &Link, plugin: &Object) -> Option<Record> {
-    let resolver = link.resolver.as_ref()?;
-    let reads = &link.active.manifest().queries.as_ref()?.reads;
+fn merge(link: &Link, plugin: &Object) -> Result<Option<Record>, DecodeError> {
+    let (Some(resolver), Some(queries)) = (&link.resolver, &link.active.manifest().queries) else {
+        return Ok(None);
+    };
+    let status = PluginStatus::of(plugin)?;
 
-    let record = Record::deserialize(plugin.value_at(FIELD)).ok().filter(|record| record.reads == *reads);
-    let mut lists = record.map(|record| record.lists).unwrap_or_default();
+    // A record in the format of another release is learned again.
+    let record = status.shared_lists.and_then(|record| Record::deserialize(record).ok());
+    let mut lists = record.filter(|it| it.reads == queries.reads).map(|it| it.lists).unwrap_or_default();
     resolver.share(&lists);
 
     let mut added = resolver.shared_lists();
     added.retain(|list| !lists.contains(list) && json!(list).to_string().len() <= MAX_QUERY_BYTES);
-    if added.is_empty()
-        || plugin.value_at("status.activeRevision") != link.active.number()
-        || is_disabled(plugin)
-    {
-        return None;
+    if added.is_empty() || status.active_revision != Some(link.active.number()) || is_disabled(plugin)? {
+        return Ok(None);
     }
 
     lists.append(&mut added);
-    Some(Record { reads: reads.clone(), lists })
+    Ok(Some(Record { reads: queries.reads.clone(), lists }))
 }
 
-fn is_disabled(plugin: &Object) -> bool {
-    plugin.value_at("spec.enabled") == false
+/// Whether a disabled Plugin still has a record.
+fn is_obsolete(plugin: &Object) -> Result<bool, DecodeError> {
+    Ok(PluginStatus::of(plugin)?.shared_lists.is_some() && is_disabled(plugin)?)
+}
+
+fn is_disabled(plugin: &Object) -> Result<bool, DecodeError> {
+    Ok(!Plugin::decode(plugin)?.spec.is_enabled())
+}
+
+/// Logs a Plugin that cannot be read, whose record then stays as it is.
+fn reported<T: Default>(result: Result<T, DecodeError>) -> T {
+    result.unwrap_or_else(|error| {
+        tracing::warn!(error = %ErrorChain(&error), "cannot read the shared lists of a plugin");
+        T::default()
+    })
 }
 
 async fn write(client: &dyn ApiClient, plugin: &Object, record: Option<Record>) -> Result<(), ApiError> {
-    let version = plugin.meta().resource_version.to_string();
-    let patch = json!({ "metadata": { "resourceVersion": version }, "status": { "sharedLists": record } });
-
-    let at = ResourceRef::new(&PLUGINS, "", plugin.name()).subresource("status");
-    client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
+    let patch = Patch::merge(json!({ "status": { "sharedLists": record } }));
+    let patch = patch.if_unchanged(plugin.meta().resource_version);
+    Api::<Plugin>::all(client).patch_status(plugin.name(), patch).await.map(drop)
 }

@@ -4,6 +4,9 @@
 //! is queued for a worker thread. The worker takes waiting requests through the chain in batches. Async threads
 //! never run plugin code, and workers never wait for the answers to queries; see [`waiting`].
 //!
+//! What a plugin reads comes from the client's informers: its declared [`context`] from shared ones, and the answers to
+//! its queries from a [`table`], which is refreshed first. [`audit`] runs the same plugins over stored objects.
+//!
 //! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
 //! keep a cluster repairable. The same holds while this master does not run the cluster's active revision of a plugin.
 #![forbid(unsafe_code)]

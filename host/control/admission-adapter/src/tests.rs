@@ -22,6 +22,7 @@ use orlop_plugin_fixtures::admission;
 use orlop_plugin_manager::PluginManager;
 use orlop_plugin_set::policy;
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::PLUGINS;
 use serde_json::json;
 
 async fn door(
@@ -297,7 +298,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
         "user-identity",
     ];
     assert_eq!(unloaded, on_demand);
-    assert!(api.peek(&orlop_plugin_set::object::PLUGINS, "", "deny-service-external-ips").is_none());
+    assert!(api.peek(&PLUGINS, "", "deny-service-external-ips").is_none());
 
     let mut rules = PluginPolicy::clone(&policy.borrow());
     rules.admission.push("DenyServiceExternalIPs".to_owned());

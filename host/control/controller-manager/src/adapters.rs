@@ -2,6 +2,7 @@
 //!
 //! The paths and parameters are those of the clients in `k8s.io/metrics`.
 
+use crate::api_service::Registration;
 use crate::cache::Caches;
 use crate::live::{message, no_matches, within_timeout};
 use crate::paths;
@@ -10,7 +11,9 @@ use orlop_apimachinery::names::path_segment;
 use orlop_apimachinery::selector::SelectorError;
 use orlop_apimachinery::{ErrorChain, Gvr, Object, Quantity, Selector};
 use orlop_client::ResourceRef;
+use orlop_types::autoscaling::v2::CrossVersionObjectReference;
 use orlop_types::resources::API_SERVICES;
+use orlop_types::{Decode, DecodeError, nullable, string_enum};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -39,6 +42,48 @@ enum MetricError {
     Api(String),
     #[error("invalid response from the adapter")]
     Response(#[source] serde_json::Error),
+    #[error("invalid metric")]
+    Spec(#[source] serde_json::Error),
+    #[error(transparent)]
+    Registration(#[from] DecodeError),
+}
+
+/// An autoscaler's MetricSpec, without its target.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct MetricSpec {
+    #[serde(rename = "type")]
+    source_type: Option<SourceType>,
+    #[serde(deserialize_with = "nullable")]
+    pods: Source,
+    #[serde(deserialize_with = "nullable")]
+    object: Source,
+    #[serde(deserialize_with = "nullable")]
+    external: Source,
+}
+
+string_enum! {
+    /// The types of metrics that adapters serve.
+    enum SourceType {
+        Pods,
+        Object,
+        External,
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Source {
+    metric: Identifier,
+    #[serde(deserialize_with = "nullable")]
+    described_object: CrossVersionObjectReference,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Identifier {
+    name: String,
+    selector: Value,
 }
 
 /// The fields that MetricValueList and ExternalMetricValueList have in common.
@@ -84,19 +129,23 @@ struct Adapters<'a> {
 
 impl Adapters<'_> {
     async fn entry(&self, spec: &Value) -> Value {
-        let items = match spec["type"].as_str() {
-            Some("Pods") => self.of_pods(&spec["pods"]).await,
-            Some("Object") => self.of_object(&spec["object"]).await,
-            Some("External") => self.external(&spec["external"]).await,
-            _ => return json!({}),
+        let items = match MetricSpec::deserialize(spec) {
+            Ok(spec) => match spec.source_type {
+                Some(SourceType::Pods) => self.of_pods(&spec.pods).await,
+                Some(SourceType::Object) => self.of_object(&spec.object).await,
+                Some(SourceType::External) => self.external(&spec.external).await,
+                Some(SourceType::Other(_)) | None => return json!({}),
+            },
+            Err(error) => Err(MetricError::Spec(error)),
         };
+
         items.map_or_else(
             |error| json!({"error": ErrorChain(&error).to_string()}),
             |items| json!({"items": items}),
         )
     }
 
-    async fn of_pods(&self, source: &Value) -> Result<Vec<Value>, MetricError> {
+    async fn of_pods(&self, source: &Source) -> Result<Vec<Value>, MetricError> {
         if self.pods.is_empty() {
             return Err(MetricError::NoSelector);
         }
@@ -106,24 +155,25 @@ impl Adapters<'_> {
         self.query(at, &[("labelSelector", self.pods), ("metricLabelSelector", &selector)]).await
     }
 
-    async fn of_object(&self, source: &Value) -> Result<Vec<Value>, MetricError> {
+    async fn of_object(&self, source: &Source) -> Result<Vec<Value>, MetricError> {
         let (metric, selector) = identifier(source)?;
-        let described = &source["describedObject"];
-        let part = |key: &str| described[key].as_str().unwrap_or_default();
-        let (api_version, kind) = (part("apiVersion"), part("kind"));
+        let CrossVersionObjectReference { api_version, kind, name } = &source.described_object;
+        let api_version = api_version.as_deref().unwrap_or_default();
+
         let parameters = [("metricLabelSelector", selector.as_str())];
         if kind == "Namespace" && split_api_version(api_version).0.is_empty() {
             let gvr = self.custom("metrics")?;
             return self.query(ResourceRef::new(&gvr, self.namespace, metric), &parameters).await;
         }
+
         let resource = self.caches.served().by_kind(api_version, kind).map(|r| r.gvr.group_resource());
         let gvr =
             self.custom(&resource.ok_or_else(|| MetricError::Api(no_matches(api_version, kind).message))?)?;
-        let at = ResourceRef::new(&gvr, self.namespace, segment(part("name"))?).subresource(metric);
+        let at = ResourceRef::new(&gvr, self.namespace, segment(name)?).subresource(metric);
         self.query(at, &parameters).await
     }
 
-    async fn external(&self, source: &Value) -> Result<Vec<Value>, MetricError> {
+    async fn external(&self, source: &Source) -> Result<Vec<Value>, MetricError> {
         let (metric, selector) = identifier(source)?;
         // The metric stands in the place of a resource, which client-go sends in lower case.
         let gvr = Gvr::from_api_version(EXTERNAL, &metric.to_lowercase());
@@ -133,15 +183,15 @@ impl Adapters<'_> {
     /// A resource of the custom metrics API, in the available version with the highest priority.
     fn custom(&self, resource: &str) -> Result<Gvr, MetricError> {
         let services = self.caches.existing(&API_SERVICES);
-        let ranked = CUSTOM_VERSIONS.into_iter().filter_map(|version| {
-            let service = services.as_ref()?.cache.get("", &format!("{version}.{CUSTOM}"))?.to_value();
-            // The APIService that a CRD registers has no adapter behind it.
-            service["spec"]["service"].as_object()?;
-            let mut conditions = service["status"]["conditions"].as_array().into_iter().flatten();
-            let is_available = conditions.any(|c| c["type"] == "Available" && c["status"] == "True");
-            Some(((is_available, service["spec"]["versionPriority"].as_i64()), version))
-        });
-        let (_, version) = ranked.max_by_key(|(rank, _)| *rank).ok_or(MetricError::NoCustomApi)?;
+        let mut ranked = Vec::new();
+        for version in CUSTOM_VERSIONS {
+            let service = services.as_ref().and_then(|it| it.cache.get("", &format!("{version}.{CUSTOM}")));
+            let service = service.as_deref().map(Registration::decode).transpose()?;
+            ranked.extend(service.filter(Registration::is_aggregated).map(|it| (it.rank(), version)));
+        }
+
+        let (_, version) =
+            ranked.into_iter().max_by_key(|(rank, _)| *rank).ok_or(MetricError::NoCustomApi)?;
         Ok(Gvr::from_api_version(&format!("{CUSTOM}/{version}"), resource))
     }
 
@@ -163,10 +213,9 @@ impl Adapters<'_> {
 }
 
 /// The name of a source's metric, and its selector as a query parameter.
-fn identifier(source: &Value) -> Result<(&str, String), MetricError> {
-    let metric = &source["metric"];
-    let selector = Selector::from_label_selector(&metric["selector"]).map_err(MetricError::Selector)?;
-    Ok((segment(metric["name"].as_str().unwrap_or_default())?, selector.to_string()))
+fn identifier(source: &Source) -> Result<(&str, String), MetricError> {
+    let selector = Selector::from_label_selector(&source.metric.selector).map_err(MetricError::Selector)?;
+    Ok((segment(&source.metric.name)?, selector.to_string()))
 }
 
 /// Rejects a name that would lead to another path.

@@ -7,6 +7,7 @@
 use crate::cache::Caches;
 use crate::declaration::Grant;
 use crate::framework::ControllerSpec;
+use crate::header::Metadata;
 use crate::paths;
 use crate::plan::{Event, Failure, Op, PlannedWrite, Reference, check_write, times};
 use orlop_apimachinery::patch::merge_patch;
@@ -145,15 +146,13 @@ impl Applier {
     /// The object could not be read, so it is unknown whether the name is taken.
     async fn existing(&self, write: &PlannedWrite) -> Result<Option<Written>, ApiError> {
         let (Some(watched), Some(name)) =
-            (self.caches.existing(&write.gvr()), write.body["metadata"]["name"].as_str())
+            (self.caches.existing(&write.gvr()), Metadata::of(&write.body).name.get())
         else {
             return Ok(None);
         };
-        match self.caches.client.get(ResourceRef::new(&watched.gvr, &write.namespace, name)).await {
-            Ok(object) => Ok(Some(stored(watched.gvr.clone(), &object))),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
-        }
+
+        let object = self.caches.live(&watched.gvr, &write.namespace).get_opt(name).await?;
+        Ok(object.map(|object| stored(watched.gvr.clone(), &object)))
     }
 
     /// Performs a group of writes with slow start, in batches of 1, 2, 4 and so on. It stops at the first batch with a

@@ -3,6 +3,7 @@
 //! Invariant: when [`Shared::cache`] reports a revision as reached, indexes and subscribers have seen everything up to
 //! it, because the informer advances only after its handlers ran.
 
+use crate::api_service::Registration;
 use crate::counts::{Group, OwnedCounts};
 use crate::desired::ownership;
 use crate::filter::Filter;
@@ -12,9 +13,10 @@ use crate::read_view::index_values;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::{self, Key as ObjectKey};
-use orlop_client::{ApiClient, ApiResource, Coverage, Delta, Discovery, ListOptions, Served, SharedCache};
+use orlop_client::{
+    ApiClient, ApiResource, Coverage, Delta, Discovery, DynamicApi, ListOptions, Served, SharedCache,
+};
 use orlop_queries::Read;
-use orlop_types::apiregistration::v1::APIService;
 use orlop_types::definition::Definition;
 use orlop_types::prelude::*;
 use orlop_types::resources::{API_SERVICES, CUSTOM_RESOURCE_DEFINITIONS, NAMESPACES};
@@ -524,6 +526,11 @@ impl Caches {
         self.shared.lock().get(gvr).cloned()
     }
 
+    /// Reads from the API server, past the caches.
+    pub(crate) fn live<'a>(&'a self, gvr: &'a Gvr, namespace: &'a str) -> DynamicApi<'a> {
+        DynamicApi::dynamic(&*self.client, gvr, namespace)
+    }
+
     /// Returns the currently served resources.
     pub(crate) fn served(&self) -> Arc<Served> {
         self.discovery.served()
@@ -545,7 +552,7 @@ impl Caches {
                 .map_or(true, |crd| crd.spec.versions.iter().any(|it| it.served && it.name == gvr.version))
         };
         let is_unavailable = |service: &Object| {
-            let is_aggregated = APIService::decode(service).map_or(true, |it| it.spec().service.is_some());
+            let is_aggregated = Registration::decode(service).map_or(true, |it| it.is_aggregated());
             let is_same_version =
                 |it: &ApiResource| it.gvr.group == gvr.group && it.gvr.version == gvr.version;
             is_aggregated && !self.served().all().iter().any(is_same_version)

@@ -11,6 +11,7 @@ pub use desired::{Owned, Primary};
 pub use input::{Input, InputRule, OnlyIf};
 pub use watch::{KeyRule, Link, Then, Watch};
 
+use crate::header::Header;
 use orlop_apimachinery::Gvr;
 use orlop_queries::{DeclaredQueries, Read};
 use serde::{Deserialize, Serialize};
@@ -222,7 +223,8 @@ impl Declaration {
     /// Returns the entry of `owns` for one of a handler's children.
     #[must_use]
     pub fn owned(&self, child: &Value) -> Option<&Owned> {
-        self.owns.iter().find(|owned| child["apiVersion"] == owned.api_version && child["kind"] == owned.kind)
+        let child = Header::of(child);
+        self.owns.iter().find(|owned| child.is(&owned.api_version, &owned.kind))
     }
 
     /// Whether a key with this name exists independently of any object.

@@ -15,6 +15,7 @@ mod exclusive;
 mod failures;
 mod identity;
 mod kinds;
+mod lists;
 mod owner_references;
 pub(crate) mod ownership;
 mod plugins;

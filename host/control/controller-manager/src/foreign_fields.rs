@@ -3,8 +3,13 @@
 //! The source is `managedFields`. The API server's defaults and the changes of mutating admission have no other client as
 //! their manager, so they never count. Neither do the metadata, in which many tools keep their state, and subresources.
 
+use crate::header::Header;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::managed_fields::{Entry, FieldSet, Managed};
+use orlop_types::resources::{
+    CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, LIMIT_RANGES, NETWORK_POLICIES, RESOURCE_QUOTAS, ROLE_BINDINGS,
+    ROLES,
+};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -17,14 +22,14 @@ pub use crate::desired::ownership::plugins_of;
 pub const SHARED_CHILDREN: &str = "orlop.dev/shared-children";
 
 /// The resources that grant or restrict something, so that an added field changes the meaning of the others.
-pub static EXCLUSIVE_BY_DEFAULT: [Gvr; 7] = [
-    Gvr::new("", "v1", "limitranges"),
-    Gvr::new("", "v1", "resourcequotas"),
-    Gvr::new("networking.k8s.io", "v1", "networkpolicies"),
-    Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings"),
-    Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles"),
-    Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings"),
-    Gvr::new("rbac.authorization.k8s.io", "v1", "roles"),
+pub static EXCLUSIVE_BY_DEFAULT: [&Gvr; 7] = [
+    &LIMIT_RANGES,
+    &RESOURCE_QUOTAS,
+    &NETWORK_POLICIES,
+    &CLUSTER_ROLE_BINDINGS,
+    &CLUSTER_ROLES,
+    &ROLE_BINDINGS,
+    &ROLES,
 ];
 
 /// The path of a field, as the keys of `fieldsV1`.
@@ -51,7 +56,8 @@ pub fn find(child: &Value, user: &str, controller: &str) -> Vec<ForeignField> {
     let mut found = Vec::new();
     collect(&union(others), &own, &[], &mut found);
 
-    let is_aggregated = child["kind"] == "ClusterRole" && own["f:aggregationRule"].is_object();
+    let is_aggregated =
+        Header::of(child).kind.text() == "ClusterRole" && own["f:aggregationRule"].is_object();
     found.retain(|ForeignField(path)| match path.first().map(String::as_str) {
         Some("f:metadata" | "f:status") => false,
         Some("f:rules") => !is_aggregated,

@@ -15,7 +15,7 @@ use crate::paths;
 use crate::plan::Failure;
 use collectors::{content, dependents, owners};
 use orlop_apimachinery::Object;
-use orlop_client::{ApiError, ResourceRef};
+use orlop_client::ApiError;
 use projection::Projection;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,22 +114,17 @@ pub(crate) async fn gather(
     let gvr = key.resource.as_deref().cloned().or_else(|| declaration.primary.as_ref().map(|p| p.gvr()));
     let object = match &gvr {
         None => None,
-        Some(gvr) if declaration.live => {
-            match caches.client.get(ResourceRef::new(gvr, &key.namespace, &key.name)).await {
-                Ok(object) => Some(object),
-                Err(error) if error.is_not_found() => None,
-                Err(error) => return Err(error.into()),
-            }
-        }
+        Some(gvr) if declaration.live => caches.live(gvr, &key.namespace).get_opt(&key.name).await?,
         Some(gvr) => caches.resource(gvr).cache.get(&key.namespace, &key.name),
     };
     let mut json = Vec::with_capacity(4096);
     json.extend_from_slice(b"{\"key\":");
-    let mut name = json!({"namespace": key.namespace, "name": key.name});
-    if let Some(resource) = &key.resource {
-        name["apiVersion"] = json!(resource.api_version());
-        name["resource"] = json!(resource.resource);
-    }
+    let name = match &key.resource {
+        Some(gvr) => json!({
+            "namespace": key.namespace, "name": key.name, "apiVersion": gvr.api_version(), "resource": gvr.resource,
+        }),
+        None => json!({"namespace": key.namespace, "name": key.name}),
+    };
     json.extend_from_slice(name.to_string().as_bytes());
     json.extend_from_slice(b",\"object\":");
     json.extend_from_slice(&object.as_ref().map_or_else(|| "null".into(), |o| o.bytes()));
@@ -258,11 +253,7 @@ async fn look_up(
                 true => &name.namespace,
                 false => "",
             };
-            object = match caches.client.get(ResourceRef::new(gvr, namespace, &name.name)).await {
-                Ok(live) => Some(live),
-                Err(error) if error.is_not_found() => None,
-                Err(error) => return Err(error),
-            };
+            object = caches.live(gvr, namespace).get_opt(&name.name).await?;
         }
         found.extend(object.map(|object| (object_key(&object), object)));
     }

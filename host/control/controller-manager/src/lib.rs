@@ -28,6 +28,7 @@ pub mod read_view;
 pub mod simulation;
 
 mod adapters;
+mod api_service;
 mod apply;
 mod cache;
 mod collectable;
@@ -37,6 +38,7 @@ mod counts;
 mod desired;
 mod filter;
 mod handlers;
+mod header;
 mod inputs;
 mod key_state;
 mod keys;

@@ -4,10 +4,12 @@
 
 use crate::cache::{Caches, IndexKind, Shared};
 use crate::declaration::Resource;
+use crate::header::{Metadata, Reference};
 use crate::paths;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::{Object, Reason, Selector, Status};
-use orlop_client::{ApiError, ApiResource, ResourceRef};
+use orlop_client::{ApiError, ApiResource, DynamicApi};
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,14 +52,15 @@ pub(crate) async fn scale(
     else {
         return Ok(Vec::new());
     };
-    let part = |key: &str| reference.get(key).and_then(Value::as_str).unwrap_or_default();
+
+    let reference = Reference::of(&reference);
     let target = Target {
-        api_version: part("apiVersion"),
-        kind: part("kind"),
+        api_version: reference.api_version.text(),
+        kind: reference.kind.text(),
         namespace: object.namespace(),
-        name: part("name"),
+        name: reference.name.text(),
     };
-    Ok(vec![answered(target.scale(caches).await)?])
+    Ok(vec![answered(target.scale(caches).await.map(|scale| json!(scale)))?])
 }
 
 /// The `scale` of each managing owner of `objects` whose uid is not in `seen`. Every failure becomes an entry, so that the
@@ -90,6 +93,18 @@ pub(crate) async fn controller_scales<'o>(
     entries
 }
 
+/// The entry for the subresource `scale` of an object.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ScaleEntry {
+    api_version: String,
+    resource: String,
+    scale: Value,
+    /// Only for an owner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uid: Option<String>,
+}
+
 /// An object that may have the subresource `scale`.
 struct Target<'a> {
     api_version: &'a str,
@@ -99,22 +114,24 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    fn at<'r>(&'r self, resource: &'r ApiResource) -> ResourceRef<'r> {
-        ResourceRef::new(&resource.gvr, if resource.namespaced { self.namespace } else { "" }, self.name)
+    fn api<'r>(&'r self, caches: &'r Caches, resource: &'r ApiResource) -> DynamicApi<'r> {
+        caches.live(&resource.gvr, if resource.namespaced { self.namespace } else { "" })
     }
 
     /// Tries every served version: a CRD declares the subresource for each version separately.
-    async fn scale(&self, caches: &Caches) -> Result<Value, ApiError> {
+    async fn scale(&self, caches: &Caches) -> Result<ScaleEntry, ApiError> {
         let served = caches.served();
         let versions: Vec<&ApiResource> = served.versions(self.api_version, self.kind).collect();
         let mut first_error = None;
         for resource in versions {
-            match within_timeout(caches.client.get(self.at(resource).subresource("scale"))).await {
+            match within_timeout(self.api(caches, resource).subresource("scale").get(self.name)).await {
                 Ok(scale) => {
-                    let gvr = &resource.gvr;
-                    return Ok(json!({
-                        "apiVersion": gvr.api_version(), "resource": gvr.resource, "scale": scale.to_value(),
-                    }));
+                    return Ok(ScaleEntry {
+                        api_version: resource.gvr.api_version(),
+                        resource: resource.gvr.resource.to_string(),
+                        scale: scale.to_value(),
+                        uid: None,
+                    });
                 }
                 Err(error) if error.is_not_found() => first_error = first_error.or(Some(error)),
                 Err(error) => return Err(error),
@@ -127,13 +144,13 @@ impl Target<'_> {
     async fn scale_of_owner(&self, caches: &Caches, uid: &str) -> Option<Value> {
         let served = caches.served();
         let error = match (self.scale(caches).await, served.by_kind(self.api_version, self.kind)) {
-            (Ok(mut entry), _) => {
-                entry["uid"] = uid.into();
-                return (entry["scale"]["metadata"]["uid"] == uid).then_some(entry);
+            (Ok(entry), _) => {
+                let is_owner = Metadata::of(&entry.scale).uid.get() == Some(uid);
+                return is_owner.then(|| json!(ScaleEntry { uid: Some(uid.to_owned()), ..entry }));
             }
             // Either the object or the subresource is missing.
             (Err(error), Some(resource)) if error.is_not_found() => {
-                match within_timeout(caches.client.get(self.at(resource))).await {
+                match within_timeout(self.api(caches, resource).get(self.name)).await {
                     Ok(_) => {
                         format!("{} does not implement the scale subresource", resource.gvr.group_resource())
                     }
@@ -183,8 +200,9 @@ pub(crate) async fn namesakes(
     for batch in others.chunks(MAX_CONCURRENT_READS) {
         let mut reads = Vec::new();
         for other in batch {
-            let at = ResourceRef::new(gvr, other.namespace(), other.name());
-            reads.push(within_timeout(caches.client.get(at)));
+            reads.push(within_timeout(
+                async move { caches.live(gvr, other.namespace()).get(other.name()).await },
+            ));
         }
         for read in futures::future::join_all(reads).await {
             match read {

@@ -8,11 +8,12 @@ use crate::desired::Kinds;
 use crate::desired::ownership::{OWNER, Owner, child_manager};
 use crate::framework::{ControllerInstance, ControllerPlugin, ControllerSpec, PluginFailure};
 use crate::handlers;
+use crate::header::Header;
 use crate::keys::Key;
 use crate::manager::{Clock, StatusHandle};
 use crate::plan::PlannedWrite;
 use crate::watches::Watches;
-use orlop_apimachinery::json::text;
+use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{
     ApiClient, ApiError, Delta, EventRecorder, EventSource, LeaderConfig, LeaderElector, Leadership,
@@ -295,8 +296,8 @@ pub fn mark_as_child(
     (gvr, primary): (&Gvr, &Object),
     (child_gvr, child): (&Gvr, &mut serde_json::Value),
 ) {
-    let metadata = &child["metadata"];
-    let at = orlop_client::ResourceRef::new(child_gvr, text(&metadata["namespace"]), text(&metadata["name"]));
+    let Header { api_version, metadata, .. } = Header::of(child);
+    let at = orlop_client::ResourceRef::new(child_gvr, metadata.namespace.text(), metadata.name.text());
     let annotation =
         Owner { user, plugin_uid: "", gvr, primary, selector: "", is_selected: true }.annotation(at);
 
@@ -306,11 +307,15 @@ pub fn mark_as_child(
             fields[format!("f:{field}")][format!("f:{key}")] = json!({});
         }
     }
-    child["metadata"]["managedFields"] = json!([{
-        "manager": child_manager(user), "operation": "Apply", "apiVersion": child["apiVersion"],
+
+    let entry = json!({
+        "manager": child_manager(user), "operation": "Apply", "apiVersion": api_version.get(),
         "fieldsType": "FieldsV1", "fieldsV1": fields,
-    }]);
-    child["metadata"]["annotations"][OWNER] = annotation.into();
+    });
+    merge_patch(
+        child,
+        &json!({ "metadata": { "managedFields": [entry], "annotations": { OWNER: annotation } } }),
+    );
 }
 
 /// Whether an object is a child that the host keeps when its primary is deleted.

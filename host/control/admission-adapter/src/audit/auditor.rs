@@ -1,6 +1,6 @@
 //! Shows a stored object to an admission plugin as if it were being created.
 
-use super::{report, tried};
+use super::tried;
 use crate::chain::Link;
 use crate::decision::Decision;
 use crate::resolver::{QueryContext, Resolver, key_of};
@@ -17,6 +17,7 @@ use orlop_plugin::{Plugin, PluginError, Slot};
 use orlop_plugin_set::results;
 use orlop_plugin_set::selection::Selection;
 use orlop_queries::{Origin, Outbound, Query, SideEffects};
+use orlop_types::resources::{ORLOP_GROUP, POLICY_REPORTS};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::HashMap;
@@ -169,7 +170,7 @@ impl Auditor {
         let Gvr { group, resource, .. } = &api.gvr;
 
         let is_stored = ["list", "create"].iter().all(|verb| api.verbs.iter().any(|served| served == verb));
-        let is_excluded = api.aggregated || ["orlop.dev", report::GROUP].contains(&&**group);
+        let is_excluded = api.aggregated || [ORLOP_GROUP, &POLICY_REPORTS.group].contains(&&**group);
         let is_visible = api.namespaced || self.selection.confinement.namespaces().is_none();
         if !is_stored || is_excluded || !is_visible {
             return None;

@@ -1,11 +1,9 @@
 //! Installs the CRDs of reports. An existing one may belong to another tool, and is never changed or deleted.
 
-use super::report::{CLUSTER_SCOPED, GROUP, NAMESPACED};
-use super::write_options;
-use bytes::Bytes;
+use super::FIELD_MANAGER;
 use orlop_apimachinery::{Gvr, Reason, Status};
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef};
-use orlop_plugin_set::crds::CRDS;
+use orlop_client::{ApiClient, ApiError, DynamicApi, PatchType, ResourceRef, WriteOptions};
+use orlop_types::resources::{CLUSTER_POLICY_REPORTS, CUSTOM_RESOURCE_DEFINITIONS, POLICY_REPORTS};
 use serde_json::{Value, json};
 
 struct Definition {
@@ -16,8 +14,13 @@ struct Definition {
 }
 
 static DEFINITIONS: [Definition; 2] = [
-    Definition { gvr: &NAMESPACED, kind: "PolicyReport", short_name: "polr", scope: "Namespaced" },
-    Definition { gvr: &CLUSTER_SCOPED, kind: "ClusterPolicyReport", short_name: "cpolr", scope: "Cluster" },
+    Definition { gvr: &POLICY_REPORTS, kind: "PolicyReport", short_name: "polr", scope: "Namespaced" },
+    Definition {
+        gvr: &CLUSTER_POLICY_REPORTS,
+        kind: "ClusterPolicyReport",
+        short_name: "cpolr",
+        scope: "Cluster",
+    },
 ];
 
 /// Creates the CRDs of the report resources that the API does not serve.
@@ -33,30 +36,32 @@ pub(super) async fn install(client: &dyn ApiClient) -> Result<(), ApiError> {
             .map_err(|error| Status::internal(error.to_string()))?;
         let names = json!({ "kind": kind, "plural": gvr.resource, "shortNames": [short_name] });
         let crd = json!({
-            "apiVersion": CRDS.api_version(),
+            "apiVersion": CUSTOM_RESOURCE_DEFINITIONS.api_version(),
             "kind": "CustomResourceDefinition",
             "metadata": { "name": gvr.group_resource() },
-            "spec": { "group": GROUP, "scope": scope, "names": names, "versions": [version] },
+            "spec": { "group": gvr.group, "scope": scope, "names": names, "versions": [version] },
         });
 
-        create(client, &gvr.group_resource(), crd.to_string().into()).await?;
+        create(client, &gvr.group_resource(), &crd).await?;
     }
     Ok(())
 }
 
-async fn create(client: &dyn ApiClient, name: &str, crd: Bytes) -> Result<(), ApiError> {
-    match client.create(ResourceRef::new(&CRDS, "", ""), crd.clone(), &write_options()).await {
+async fn create(client: &dyn ApiClient, name: &str, crd: &Value) -> Result<(), ApiError> {
+    let crds =
+        DynamicApi::dynamic(client, &CUSTOM_RESOURCE_DEFINITIONS, "").with_field_manager(FIELD_MANAGER);
+    match crds.create(crd).await {
         Err(error) if error.is(Reason::AlreadyExists) => return Ok(()),
         Err(error) if error.is(Reason::Forbidden) => {}
         result => return result.map(drop),
     }
 
-    // A permission with resourceNames allows creating an object only by server-side apply.
-    let at = ResourceRef::new(&CRDS, "", name);
-    match client.get(at).await {
-        Err(error) if error.is_not_found() => {
-            client.patch(at, PatchType::Apply, crd, &write_options()).await.map(drop)
-        }
-        result => result.map(drop),
+    // A permission with resourceNames allows creating an object only by server-side apply. It is not forced, because
+    // another tool may create the CRD at the same moment.
+    if crds.get_opt(name).await?.is_none() {
+        let at = ResourceRef::new(&CUSTOM_RESOURCE_DEFINITIONS, "", name);
+        let options = WriteOptions { field_manager: FIELD_MANAGER.to_owned(), ..WriteOptions::default() };
+        client.patch(at, PatchType::Apply, crd.to_string().into(), &options).await?;
     }
+    Ok(())
 }

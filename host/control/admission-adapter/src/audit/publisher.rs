@@ -1,9 +1,10 @@
 //! Writes and deletes the reports of one plugin.
 
-use super::report::{self, CLUSTER_SCOPED, NAMESPACED, Owner, Report};
-use super::write_options;
+use super::FIELD_MANAGER;
+use super::report::{self, Owner, Report};
 use crate::table::{Table, TableFactory};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, ResourceRef};
+use orlop_client::{ApiClient, ApiError, DynamicApi, ListOptions};
+use orlop_types::resources::{CLUSTER_POLICY_REPORTS, POLICY_REPORTS};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +23,8 @@ pub(super) struct Publisher {
 impl Publisher {
     /// `tables` must not be confined, because an earlier revision may have had other namespaces.
     pub(super) fn new(client: Arc<dyn ApiClient>, tables: &TableFactory, owner: Owner) -> Self {
-        let stored =
-            [&NAMESPACED, &CLUSTER_SCOPED].map(|gvr| tables.for_resource(gvr, &selector(&owner.name)));
+        let stored = [&POLICY_REPORTS, &CLUSTER_POLICY_REPORTS]
+            .map(|gvr| tables.for_resource(gvr, &selector(&owner.name)));
         Self { client, owner, stored }
     }
 
@@ -35,20 +36,20 @@ impl Publisher {
     /// Makes the stored report of a namespace equal to `report`.
     pub(super) async fn publish(&self, namespace: &str, report: Option<&Report<'_>>) -> Result<(), ApiError> {
         let name = report::name(&self.owner.name);
-        let at = ResourceRef::new(report::resource(namespace), namespace, &name);
-        let stored = found(self.client.get(at).await)?.map(|stored| stored.to_value());
+        let reports = DynamicApi::dynamic(&*self.client, report::resource(namespace), namespace)
+            .with_field_manager(FIELD_MANAGER);
+        let stored = reports.get_opt(&name).await?.map(|stored| stored.to_value());
 
         let Some(report) = report else {
-            return if stored.is_some() { delete(&*self.client, at).await } else { Ok(()) };
+            return if stored.is_some() { reports.delete(&name).await.map(drop) } else { Ok(()) };
         };
         let now = jiff::Timestamp::now().as_second();
         let Some(body) = report.render(&self.owner, namespace, stored.as_ref(), now) else { return Ok(()) };
 
-        let body = body.to_string();
-        let pause = WRITE_PAUSE + KIB_PAUSE * u32::try_from(body.len() >> 10).unwrap_or_default();
+        let pause = WRITE_PAUSE + KIB_PAUSE * u32::try_from(body.to_string().len() >> 10).unwrap_or_default();
         let written = match stored {
-            Some(_) => self.client.update(at, body.into(), &write_options()).await,
-            None => self.client.create(at, body.into(), &write_options()).await,
+            Some(_) => reports.replace(&name, &body).await,
+            None => reports.create(&body).await,
         };
         tokio::time::sleep(pause).await;
 
@@ -61,30 +62,25 @@ impl Publisher {
 
 /// Deletes all reports of a plugin.
 pub(super) async fn delete_all(client: &dyn ApiClient, plugin: &str) -> Result<(), ApiError> {
-    let options = ListOptions { field_selector: selector(plugin), ..ListOptions::default() };
+    let options = ListOptions::fields(selector(plugin));
 
-    for gvr in [&NAMESPACED, &CLUSTER_SCOPED] {
-        let Some(reports) = found(client.list(gvr, &options).await)? else { continue };
-        for report in reports.items {
-            delete(client, ResourceRef::new(gvr, report.namespace(), report.name())).await?;
+    for gvr in [&POLICY_REPORTS, &CLUSTER_POLICY_REPORTS] {
+        let api = DynamicApi::dynamic(client, gvr, "");
+        let reports = match api.list_matching(&options).await {
+            // The CRD is not installed.
+            Err(error) if error.is_not_found() => continue,
+            listed => listed?,
+        };
+
+        for report in &reports {
+            api.within(report.namespace()).delete(report.name()).await?;
         }
     }
     Ok(())
 }
 
-async fn delete(client: &dyn ApiClient, at: ResourceRef<'_>) -> Result<(), ApiError> {
-    found(client.delete(at, &DeleteOptions::default()).await).map(drop)
-}
-
 fn selector(plugin: &str) -> String {
     format!("metadata.name={}", report::name(plugin))
-}
-
-fn found<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 /// Whether a write was denied because its namespace is being deleted.

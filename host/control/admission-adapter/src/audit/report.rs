@@ -1,15 +1,13 @@
 //! Builds the PolicyReport of one plugin and namespace, or its ClusterPolicyReport. No I/O.
 
 use super::Finding;
+use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvk, Gvr, Object};
-use orlop_plugin_set::object::PLUGINS;
-use serde::Serialize;
+use orlop_plugin_api::AuditSummary;
+use orlop_types::resources::{CLUSTER_POLICY_REPORTS, PLUGINS, POLICY_REPORTS};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::HashMap;
-
-pub(super) const GROUP: &str = "wgpolicyk8s.io";
-pub(super) static NAMESPACED: Gvr = Gvr::new(GROUP, "v1alpha2", "policyreports");
-pub(super) static CLUSTER_SCOPED: Gvr = Gvr::new(GROUP, "v1alpha2", "clusterpolicyreports");
 
 const REVISION: &str = "orlop.dev/plugin-revision";
 /// The annotation with the number of results that are counted but not listed.
@@ -31,7 +29,7 @@ pub(super) struct Owner {
 }
 
 /// In the order in which results are listed.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Level {
     Fail,
@@ -45,23 +43,62 @@ pub(super) struct Violation {
     /// The Rego constraint.
     rule: Option<String>,
     message: String,
-    /// The reference to the object.
-    resource: Value,
+    resource: Resource,
 }
 
-/// The number of results of each kind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Summary {
-    pub(super) pass: u64,
-    pub(super) fail: u64,
-    pub(super) warn: u64,
-    pub(super) error: u64,
+/// The reference to a checked object.
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Resource {
+    api_version: String,
+    kind: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    namespace: String,
+    name: String,
+    uid: String,
+}
+
+/// What makes two results the same.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Identity {
+    result: Level,
+    message: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    resources: Vec<Resource>,
+}
+
+/// An item of a report's `results`.
+#[derive(Serialize)]
+struct Listed<'a> {
+    #[serde(flatten)]
+    identity: Identity,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule: Option<&'a str>,
+    timestamp: Timestamp,
+    source: &'static str,
+    policy: &'a str,
+    scored: bool,
+}
+
+/// What is kept of a result that was written before.
+#[derive(Deserialize)]
+struct Stored {
+    #[serde(flatten)]
+    identity: Identity,
+    timestamp: Timestamp,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Timestamp {
+    seconds: i64,
+    #[serde(default)]
+    nanos: i32,
 }
 
 /// The contents of a report.
 #[derive(Default)]
 pub(super) struct Report<'a> {
-    pub(super) summary: Summary,
+    pub(super) summary: AuditSummary,
     violations: Vec<&'a Violation>,
     /// Why some objects were not checked.
     gap: Option<&'a str>,
@@ -72,7 +109,7 @@ pub(super) fn name(plugin: &str) -> String {
 }
 
 pub(super) fn resource(namespace: &str) -> &'static Gvr {
-    if namespace.is_empty() { &CLUSTER_SCOPED } else { &NAMESPACED }
+    if namespace.is_empty() { &CLUSTER_POLICY_REPORTS } else { &POLICY_REPORTS }
 }
 
 pub(super) fn abbreviated(message: &str) -> String {
@@ -89,10 +126,13 @@ pub(super) fn violations(finding: Finding, gvk: &Gvk, object: &Object) -> Vec<Vi
         warnings.push(format!("the plugin would change {}", changes.join(", ")));
     }
 
-    let mut resource = json!({ "apiVersion": gvk.api_version(), "kind": gvk.kind, "name": object.name(), "uid": object.uid() });
-    if !object.namespace().is_empty() {
-        resource["namespace"] = object.namespace().into();
-    }
+    let resource = Resource {
+        api_version: gvk.api_version(),
+        kind: gvk.kind.to_string(),
+        namespace: object.namespace().to_owned(),
+        name: object.name().to_owned(),
+        uid: object.uid().to_owned(),
+    };
 
     let results = [
         (Level::Fail, by_rule(denial.iter().flat_map(|text| text.split('\n')), "\n")),
@@ -130,14 +170,12 @@ fn by_rule<'t>(lines: impl IntoIterator<Item = &'t str>, separator: &str) -> Vec
     messages
 }
 
-impl Summary {
-    pub(super) const fn plus(self, other: Self) -> Self {
-        Self {
-            pass: self.pass + other.pass,
-            fail: self.fail + other.fail,
-            warn: self.warn + other.warn,
-            error: self.error + other.error,
-        }
+pub(super) const fn sum(a: AuditSummary, b: AuditSummary) -> AuditSummary {
+    AuditSummary {
+        pass: a.pass + b.pass,
+        fail: a.fail + b.fail,
+        warn: a.warn + b.warn,
+        error: a.error + b.error,
     }
 }
 
@@ -173,50 +211,51 @@ impl<'a> Report<'a> {
         let results = self.results(&owner.name, &report["results"], now);
         let omitted = self.violations.len() + usize::from(self.gap.is_some()) - results.len();
 
-        report["apiVersion"] = NAMESPACED.api_version().into();
-        report["kind"] = if namespace.is_empty() { "ClusterPolicyReport" } else { "PolicyReport" }.into();
-        report["results"] = results.into();
-        report["summary"] =
-            json!(Summary { error: self.summary.error + u64::from(self.gap.is_some()), ..self.summary });
-        report["summary"]["skip"] = 0.into();
+        let AuditSummary { pass, fail, warn, error } = self.summary;
+        let error = error + u64::from(self.gap.is_some());
 
-        let metadata = &mut report["metadata"];
-        metadata["name"] = name(&owner.name).into();
-        metadata["labels"]["app.kubernetes.io/managed-by"] = "orlop".into();
-        metadata["annotations"][REVISION] = owner.revision.to_string().into();
-        metadata["annotations"][OMITTED] = omitted.to_string().into();
-        metadata["ownerReferences"] = json!([{ "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "name": owner.name, "uid": owner.uid }]);
+        let plugin = json!({ "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "name": owner.name, "uid": owner.uid });
+        let own_fields = json!({
+            "apiVersion": POLICY_REPORTS.api_version(),
+            "kind": if namespace.is_empty() { "ClusterPolicyReport" } else { "PolicyReport" },
+            "metadata": {
+                "name": name(&owner.name),
+                "labels": { "app.kubernetes.io/managed-by": "orlop" },
+                "annotations": { REVISION: owner.revision.to_string(), OMITTED: omitted.to_string() },
+                "ownerReferences": [plugin],
+            },
+            "results": results,
+            "summary": { "pass": pass, "fail": fail, "warn": warn, "error": error, "skip": 0 },
+        });
+        merge_patch(&mut report, &own_fields);
 
         Some(report).filter(|report| Some(report) != stored)
     }
 
     /// Returns as many results as fit. Those among the `stored` ones keep their timestamps.
     fn results(&self, policy: &str, stored: &Value, now: i64) -> Vec<Value> {
-        let identity =
-            |result: &Value| format!("{}{}{}", result["resources"], result["result"], result["message"]);
-        let found_at: HashMap<String, i64> = (stored.as_array().into_iter().flatten())
-            .filter_map(|result| Some((identity(result), result["timestamp"]["seconds"].as_i64()?)))
+        // Whatever else somebody has written into the list is replaced.
+        let found_at: HashMap<Identity, i64> = (stored.as_array().into_iter().flatten())
+            .filter_map(|result| Stored::deserialize(result).ok())
+            .map(|stored| (stored.identity, stored.timestamp.seconds))
             .collect();
 
-        let gap = self.gap.map(
-            |gap| json!({ "result": Level::Error, "message": format!("the audit is incomplete: {gap}") }),
-        );
-        let violations = self.violations.iter().map(|violation| {
-            let mut result = json!({ "result": violation.level, "message": violation.message, "resources": [violation.resource] });
-            if let Some(rule) = &violation.rule {
-                result["rule"] = rule.as_str().into();
-            }
-            result
+        let gap = self.gap.map(|gap| {
+            let message = format!("the audit is incomplete: {gap}");
+            (Identity { result: Level::Error, message, resources: Vec::new() }, None)
+        });
+        let violations = self.violations.iter().map(|Violation { level, rule, message, resource }| {
+            (
+                Identity { result: *level, message: message.clone(), resources: vec![resource.clone()] },
+                rule.as_deref(),
+            )
         });
 
         let mut results = Vec::new();
         let mut size = 0;
-        for mut result in gap.into_iter().chain(violations) {
-            result["timestamp"] =
-                json!({ "seconds": found_at.get(&identity(&result)).unwrap_or(&now), "nanos": 0 });
-            result["source"] = "orlop".into();
-            result["policy"] = policy.into();
-            result["scored"] = true.into();
+        for (identity, rule) in gap.into_iter().chain(violations) {
+            let timestamp = Timestamp { seconds: *found_at.get(&identity).unwrap_or(&now), nanos: 0 };
+            let result = json!(Listed { identity, rule, timestamp, source: "orlop", policy, scored: true });
 
             size += result.to_string().len() + 1;
             if size > MAX_BYTES {

@@ -4,14 +4,15 @@
 //! slow one delays the others by one time slice. A report is written when all objects of its namespace have a result.
 
 use super::publisher::Publisher;
-use super::report::{self, Owner, Report, Summary, Violation};
-use super::status::{self, AuditStatus, State};
+use super::report::{self, Owner, Report, Violation};
+use super::status;
 use super::targets::{Subject, Targets};
 use super::{Auditor, crds};
 use crate::chain::Link;
 use crate::context::ContextSource;
 use orlop_client::Confinement;
 use orlop_client::{ApiClient, ApiError};
+use orlop_plugin_api::{AuditState, AuditStatus, AuditSummary};
 use orlop_plugin_set::access::Access;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -63,7 +64,7 @@ struct Namespace {
     /// The pass in which `remaining` was filled, and the latest one that has reached the report.
     started_pass: u64,
     finished_pass: u64,
-    summary: Summary,
+    summary: AuditSummary,
     write_error: Option<String>,
 }
 
@@ -261,7 +262,7 @@ impl Runner {
         let report = Report::new(namespace.checked.values().filter_map(|it| it.violations.as_deref()), gap);
 
         // A gap must be visible even if no object was checked.
-        let is_wanted = report.summary != Summary::default() || name.is_empty() && gap.is_some();
+        let is_wanted = report.summary != AuditSummary::default() || name.is_empty() && gap.is_some();
         let written = self.publisher.publish(name, is_wanted.then_some(&report)).await;
 
         namespace.summary = report.summary;
@@ -273,7 +274,8 @@ impl Runner {
     }
 
     fn status(&self, failure: Option<&ApiError>) -> AuditStatus {
-        let summary = self.namespaces.values().map(|it| it.summary).fold(Summary::default(), Summary::plus);
+        let summary =
+            self.namespaces.values().map(|it| it.summary).fold(AuditSummary::default(), report::sum);
 
         let mut problems = Vec::from_iter(failure.map(|error| format!("the audit cannot run: {error}")));
         problems.extend(self.targets.gap().map(str::to_owned));
@@ -287,9 +289,9 @@ impl Runner {
         let last_pass = self.last_pass.as_ref();
         AuditStatus {
             state: match last_pass {
-                _ if !problems.is_empty() => State::Incomplete,
-                Some(_) => State::Complete,
-                None => State::Running,
+                _ if !problems.is_empty() => AuditState::Incomplete,
+                Some(_) => AuditState::Complete,
+                None => AuditState::Running,
             },
             message: (!problems.is_empty()).then(|| report::abbreviated(&problems.join("; "))),
             revision: Some(self.owner.revision),
@@ -300,7 +302,11 @@ impl Runner {
 
     async fn write_status(&mut self, failure: Option<&ApiError>) -> Result<(), ApiError> {
         let status = self.status(failure);
-        if self.written.as_ref().is_none_or(|(written, at)| status.supersedes(written, at.elapsed())) {
+        if self
+            .written
+            .as_ref()
+            .is_none_or(|(written, at)| status::supersedes(&status, written, at.elapsed()))
+        {
             status::write(&*self.client, &self.owner.name, &self.owner.uid, Some(&status)).await?;
             self.written = Some((status, Instant::now()));
         }

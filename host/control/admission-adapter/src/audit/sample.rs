@@ -3,7 +3,7 @@
 use super::{AuditedResource, Auditor};
 use futures::{StreamExt, TryStreamExt};
 use orlop_apimachinery::{Object, Reason};
-use orlop_client::{ApiClient, ApiError, ListOptions};
+use orlop_client::{ApiClient, ApiError, DynamicApi};
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::health::ORDINARY_BYTES;
 use orlop_plugin_set::trial::{self, MAX_NAMESPACES, MAX_PER_NAMESPACE};
@@ -55,8 +55,8 @@ async fn list(
     namespace: String,
 ) -> Result<Vec<Input>, ApiError> {
     let gvr = &resource.api.gvr;
-    let mut objects = match client.list(gvr, &ListOptions { namespace, ..ListOptions::default() }).await {
-        Ok(list) => list.items,
+    let mut objects = match DynamicApi::dynamic(&*client, gvr, &namespace).list().await {
+        Ok(objects) => objects,
         // In another control plane, a policy does not entitle the host to read what it checks.
         Err(error) if error.is(Reason::Forbidden) || error.is_not_found() => {
             tracing::warn!(resource = gvr.group_resource(), %error, "the trial of a policy omits a resource");

@@ -5,16 +5,18 @@
 use super::publisher;
 use super::report::Owner;
 use super::runner::Runner;
-use super::status::{self, AuditStatus, State};
+use super::status;
 use crate::PluginAdmission;
 use crate::chain::Link;
 use futures::future::BoxFuture;
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions};
 use orlop_plugin::Kind;
+use orlop_plugin_api::{AuditState, AuditStatus, Plugin, PluginStatus};
 use orlop_plugin_set::PluginProvider;
 use orlop_plugin_set::access::Access;
-use orlop_plugin_set::object::PLUGINS;
+use orlop_types::Decode;
+use orlop_types::resources::PLUGINS;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,11 +55,9 @@ impl Supervisor {
     async fn supervise(self) {
         let changed = Arc::new(Notify::new());
         let notify = changed.clone();
-        let index =
-            |plugin: &Object| Vec::from_iter(plugin.written("status.audit").map(|_| AUDITED.to_owned()));
         let (plugins, following) =
             Informer::new(self.client.clone(), PLUGINS.clone(), ListOptions::default())
-                .with_index(AUDITED, Box::new(index))
+                .with_index(AUDITED, Box::new(index_audited))
                 .with_handler(Box::new(move |_| notify.notify_one()))
                 .start(self.admission.cancel.clone());
 
@@ -135,26 +135,37 @@ impl Supervisor {
 
     /// Deletes the reports if the audit was switched off, and otherwise marks them as outdated.
     async fn clean_up(&self, plugin: &Object) -> Result<(), ApiError> {
+        let Plugin { spec, status: stored, .. } = Plugin::decode(plugin)?;
         let active = self.manager.sets().borrow().plugins.get(plugin.name()).cloned();
         let is_off = match active {
             Some(active) => active.audit().is_none(),
-            None => plugin.value_at("spec.audit").is_null() || plugin.value_at("spec.enabled") == false,
+            None => spec.audit.is_none() || !spec.is_enabled(),
         };
 
         if is_off {
             publisher::delete_all(&*self.client, plugin.name()).await?;
-        } else if plugin.value_at("status.audit.message") == NOT_RUNNING {
+        } else if stored.audit.is_some_and(|audit| audit.message.as_deref() == Some(NOT_RUNNING)) {
             return Ok(());
         }
 
         let status = (!is_off).then(|| AuditStatus {
-            state: State::Incomplete,
+            state: AuditState::Incomplete,
             message: Some(NOT_RUNNING.to_owned()),
             revision: None,
             summary: None,
             last_pass_time: None,
         });
         status::write(&*self.client, plugin.name(), plugin.uid(), status.as_ref()).await
+    }
+}
+
+fn index_audited(plugin: &Object) -> Vec<String> {
+    match PluginStatus::of(plugin) {
+        Ok(status) => Vec::from_iter(status.audit.map(|_| AUDITED.to_owned())),
+        Err(error) => {
+            tracing::warn!(error = %ErrorChain(&error), "the reports of a plugin are not cleaned up");
+            Vec::new()
+        }
     }
 }
 

@@ -2,27 +2,23 @@
 
 use super::candidates::Fixture;
 use super::reads::UNIQUE;
-use super::rounds::{PODS, pod, policy};
+use super::rounds::{pod, policy};
 use super::*;
 use crate::audit::{Auditor, Supervisor};
 use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_plugin::Slot;
 use orlop_plugin_set::access::GrantsOnly;
-use orlop_plugin_set::object::PLUGINS;
 use orlop_plugin_set::selection::Selection;
 use orlop_testkit::eventually;
+use orlop_types::resources::{CLUSTER_POLICY_REPORTS, LEASES, PLUGINS, PODS, POLICY_REPORTS};
 use serde_json::Value;
-
-static REPORTS: Gvr = Gvr::new("wgpolicyk8s.io", "v1alpha2", "policyreports");
-static CLUSTER_REPORTS: Gvr = Gvr::new("wgpolicyk8s.io", "v1alpha2", "clusterpolicyreports");
-static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
 impl Fixture {
     fn start_audits(&self, resources: &[&Gvr]) {
         let namespaced = resources.iter().map(|gvr| MemoryApi::describe(gvr, "Pod", true));
         let reports = [
-            MemoryApi::describe(&REPORTS, "PolicyReport", true),
-            MemoryApi::describe(&CLUSTER_REPORTS, "ClusterPolicyReport", false),
+            MemoryApi::describe(&POLICY_REPORTS, "PolicyReport", true),
+            MemoryApi::describe(&CLUSTER_POLICY_REPORTS, "ClusterPolicyReport", false),
         ];
         self.api.serve(namespaced.chain(reports).collect());
 
@@ -46,7 +42,10 @@ impl Fixture {
     }
 
     fn report(&self, namespace: &str) -> Value {
-        self.api.peek(&REPORTS, namespace, "orlop-policy").map(|report| report.to_value()).unwrap_or_default()
+        self.api
+            .peek(&POLICY_REPORTS, namespace, "orlop-policy")
+            .map(|report| report.to_value())
+            .unwrap_or_default()
     }
 }
 
@@ -60,7 +59,7 @@ async fn reports_follow_the_objects_and_are_deleted_with_the_audit() {
     }
     fixture
         .api
-        .put(&REPORTS, json!({ "metadata": { "namespace": "empty", "name": "orlop-policy" } }))
+        .put(&POLICY_REPORTS, json!({ "metadata": { "namespace": "empty", "name": "orlop-policy" } }))
         .unwrap();
 
     assert_eq!(denied(&fixture.validate(pod("shop", "new", "bad")).await), "");
@@ -81,7 +80,7 @@ async fn reports_follow_the_objects_and_are_deleted_with_the_audit() {
     fixture.delete_pod("wiki", "web").await;
     fixture
         .api
-        .delete(ResourceRef::new(&REPORTS, "blog", "orlop-policy"), &DeleteOptions::default())
+        .delete(ResourceRef::new(&POLICY_REPORTS, "blog", "orlop-policy"), &DeleteOptions::default())
         .await
         .unwrap();
     let has_followed = || {
@@ -96,7 +95,7 @@ async fn reports_follow_the_objects_and_are_deleted_with_the_audit() {
         plugin["metadata"]["generation"] = json!(2);
     });
     eventually("the audit is removed", || fixture.plugin_status("audit").is_null()).await.unwrap();
-    assert!(fixture.api.peek_all(&REPORTS).is_empty());
+    assert!(fixture.api.peek_all(&POLICY_REPORTS).is_empty());
     assert_eq!(denied(&fixture.validate(pod("shop", "new", "bad")).await), "called");
     fixture.cancel.cancel();
 }

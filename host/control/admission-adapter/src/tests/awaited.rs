@@ -3,8 +3,8 @@
 use super::*;
 use orlop_plugin_manager::ModuleStore;
 use orlop_plugin_set::access::GrantsOnly;
-use orlop_plugin_set::object::PLUGINS;
 use orlop_testkit::eventually;
+use orlop_types::resources::PLUGINS;
 use std::path::PathBuf;
 
 /// Builds a plugin that is too large for a revision even when gzipped.

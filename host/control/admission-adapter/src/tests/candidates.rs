@@ -4,8 +4,8 @@ use super::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_plugin_set::comparison::{Candidate, Mode};
-use orlop_plugin_set::object::PLUGINS;
 use orlop_testkit::eventually;
+use orlop_types::resources::PLUGINS;
 use serde_json::Value;
 
 pub(super) struct Fixture {

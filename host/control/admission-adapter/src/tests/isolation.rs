@@ -3,8 +3,8 @@
 use super::candidates::Fixture;
 use super::*;
 use orlop_client::{DeleteOptions, ResourceRef};
-use orlop_plugin_set::object::PLUGINS;
 use orlop_testkit::eventually;
+use orlop_types::resources::PLUGINS;
 use serde_json::Value;
 
 /// Traps if the name of the first request has six letters, and otherwise does `then`.

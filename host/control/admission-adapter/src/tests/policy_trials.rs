@@ -1,20 +1,16 @@
 //! The trial of a new revision on existing objects.
 
 use super::candidates::Fixture;
-use super::rounds::{FIRST_ROUND, PODS};
+use super::rounds::FIRST_ROUND;
 use super::*;
 use crate::audit::PolicyTrials;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_plugin::Digest;
-use orlop_plugin_set::object::PLUGINS;
 use orlop_plugin_set::trial::INPUTS_HANDLED;
 use orlop_testkit::eventually;
+use orlop_types::resources::{PLUGINS, PODS, ROLE_BINDINGS, ROLES, SECRETS};
 use serde_json::Value;
-
-pub(super) static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
-static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "roles");
-static ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
 
 pub(super) const FAILS: (&str, &str) = ("", r#"{"error":"policy.py:7: KeyError"}"#);
 const FAILS_IF_ODD: (&str, &str) = ("odd", FAILS.1);

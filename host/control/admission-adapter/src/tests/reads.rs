@@ -1,13 +1,14 @@
 //! Gets and lists, and the confinement of a plugin.
 
 use super::candidates::Fixture;
-use super::rounds::{FIRST_ROUND, NAMESPACES, ON_ERROR, PODS, pod, policy};
+use super::rounds::{FIRST_ROUND, ON_ERROR, pod, policy};
 use super::*;
 use crate::decision::Decision;
 use crate::resolver::QueryContext;
 use orlop_client::{DeleteOptions, PatchType, ResourceRef, WriteOptions};
 use orlop_queries::{Origin, SideEffects};
 use orlop_testkit::eventually;
+use orlop_types::resources::{NAMESPACES, PLUGINS, PODS};
 use serde_json::Value;
 
 const BY_HOST: &str = r#"{"queries":[{"list":{"apiVersion":"v1","resource":"pods","index":{"path":"spec.hosts[]","value":"www"}}}]}"#;
@@ -147,7 +148,7 @@ async fn a_master_that_starts_later_applies_the_learned_shares() {
     let large = AdmissionRequest { dry_run: true, ..pod("greedy", "web", &"x".repeat(200_000)) };
     eventually("the shares apply", || later.context.charge(&later.chain(), &large).is_err()).await.unwrap();
 
-    let at = ResourceRef::new(&orlop_plugin_set::object::PLUGINS, "", "policy");
+    let at = ResourceRef::new(&PLUGINS, "", "policy");
     let disable = json!({ "spec": { "enabled": false } }).to_string();
     fixture.api.patch(at, PatchType::Merge, disable.into(), &WriteOptions::default()).await.unwrap();
     eventually("the record is removed", || fixture.plugin_status("sharedLists").is_null()).await.unwrap();

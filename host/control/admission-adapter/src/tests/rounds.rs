@@ -4,15 +4,13 @@ use super::candidates::Fixture;
 use super::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use orlop_plugin_set::object::PLUGINS;
 use orlop_plugin_set::{ActivePlugin, PluginSet};
 use orlop_queries::{Https, Image, Origin, Outbound, Outcome, SideEffects};
 use orlop_testkit::eventually;
+use orlop_types::resources::{NAMESPACES, PLUGINS, PODS};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-pub(super) static PODS: Gvr = Gvr::new("", "v1", "pods");
-pub(super) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 pub(super) const FIRST_ROUND: &str = r#""answers":[]"#;
 pub(super) const ON_ERROR: (&str, &str) = (r#""error":"#, r#"{"error":"a query failed"}"#);
 const POST: &str = r#"{"queries":[{"https":{"endpoint":"scanner","method":"POST"}}]}"#;

@@ -1,9 +1,9 @@
 //! The requests that a trial makes, the patches that fail it, and its log.
 
-use super::policy_trials::{FAILS, SECRETS, apply, cluster, failures};
-use super::rounds::PODS;
+use super::policy_trials::{FAILS, apply, cluster, failures};
 use super::*;
 use orlop_plugin_fixtures::interpreter;
+use orlop_types::resources::{PODS, SECRETS};
 use serde_json::Value;
 
 /// The manifest of a policy that mutates pods and Secrets.

@@ -51,7 +51,7 @@ impl Primary {
 
 impl Owned {
     pub(crate) fn is_exclusive(&self) -> bool {
-        self.exclusive.unwrap_or_else(|| EXCLUSIVE_BY_DEFAULT.contains(&self.gvr()))
+        self.exclusive.unwrap_or_else(|| EXCLUSIVE_BY_DEFAULT.contains(&&self.gvr()))
     }
 
     /// As a [`Gvr`].

@@ -14,13 +14,14 @@ use super::applied::{self, SHAPE, UNAPPLIED};
 use super::children::{Desired, refused};
 use super::exclusive;
 use super::kinds::Subject;
+use super::lists::{self, ManagedEntry, Unreadable};
 use super::ownership::{self, ADOPTING, HEIR, OWNER, Owner, REFERENCE, SELECTED};
 use super::plugins;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::plan::Failure;
-use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::user::PLUGIN_PREFIX;
 use orlop_apimachinery::{Object, Reason};
+use orlop_types::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -114,13 +115,10 @@ async fn restore_mark(
         }
 
         // An object has only one controller, so another one would make the next apply fail.
-        let mut references = list(&latest.value_at("metadata.ownerReferences")).to_vec();
-        references
-            .retain(|reference| reference["controller"] != true || reference["uid"] == owner.primary.uid());
-
-        let mut patch = owner.marks(id.at());
-        patch["metadata"]["ownerReferences"] = Some(references).filter(|all| !all.is_empty()).into();
-        Ok(Some(Edit::Merge(patch)))
+        let references = lists::owner_references(latest, |it| {
+            it.controller != Some(true) || it.uid == owner.primary.uid()
+        })?;
+        Ok(Some(Edit::Merge(marking(owner.mark_annotations(id.at()), references))))
     };
     writer.edit(&id.gvr, child.clone(), edit).await.map(drop)
 }
@@ -149,7 +147,7 @@ async fn adopt(
         if plugins::get(controller, former).await?.is_some() {
             return Err(taken(Obstacle::OtherPlugin(former.replacen(PLUGIN_PREFIX, "", 1))));
         }
-    } else if mark.is_some() && !is_inherited(owner, &existing) {
+    } else if mark.is_some() && !is_inherited(owner, &existing)? {
         return Err(taken(Obstacle::Marked));
     }
 
@@ -159,8 +157,8 @@ async fn adopt(
         }
         check(latest, owner.primary).map_err(taken)?;
         Ok(Some(Edit::Merge(match &former {
-            Some(former) => handover(owner, id, latest, former),
-            None => patch(owner, id, latest),
+            Some(former) => handover(owner, id, latest, former)?,
+            None => patch(owner, id, latest)?,
         })))
     };
     writer.edit(&id.gvr, existing, edit).await.map(drop)
@@ -176,33 +174,32 @@ fn former_user(owner: &Owner<'_>, id: &ObjectId, object: &Object) -> Option<Stri
 
 /// Returns the merge patch that takes a child from a deleted plugin. With that plugin's field manager, the next apply
 /// removes the fields that the handler no longer sets, as it would for a new revision.
-fn handover(owner: &Owner<'_>, id: &ObjectId, object: &Object, former: &str) -> Value {
+fn handover(owner: &Owner<'_>, id: &ObjectId, object: &Object, former: &str) -> Result<Value, Unreadable> {
     let own = ownership::child_manager(owner.user);
     let former = ownership::child_manager(former);
-    let mut entries = list(&object.value_at("metadata.managedFields")).to_vec();
-    entries.retain(|entry| entry["manager"] != own);
-    for entry in entries.iter_mut().filter(|entry| entry["manager"] == former) {
-        entry["manager"] = own.as_str().into();
+
+    let mut entries = lists::managed_entries(object)?;
+    entries.retain(|entry| entry.manager != own);
+    for entry in entries.iter_mut().filter(|entry| entry.manager == former) {
+        entry.manager.clone_from(&own);
     }
 
-    let mut patch = owner.marks(id.at());
-    patch["metadata"]["managedFields"] = entries.into();
-    patch
+    Ok(json!({ "metadata": { "annotations": owner.mark_annotations(id.at()), "managedFields": entries } }))
 }
 
 /// Whether this plugin has written a marked object for a predecessor of `owner` whose marks cannot be verified, as after a
 /// restore into another cluster. The child of another primary stays with it, also while that does not exist.
-fn is_inherited(owner: &Owner<'_>, object: &Object) -> bool {
+fn is_inherited(owner: &Owner<'_>, object: &Object) -> Result<bool, Unreadable> {
     let own = ownership::child_manager(owner.user);
-    let entries = object.value_at("metadata.managedFields");
-    let owns_mark =
-        |entry: &Value| entry["fieldsV1"]["f:metadata"]["f:annotations"][format!("f:{OWNER}")].is_object();
-    let is_other_plugin =
-        |entry: &Value| entry["manager"] != own && text(&entry["manager"]).ends_with("/children");
-    let is_own = list(&entries).iter().any(|entry| entry["manager"] == own)
-        && !list(&entries).iter().any(|entry| is_other_plugin(entry) && owns_mark(entry));
+    let entries = lists::managed_entries(object)?;
 
-    is_own && ownership::claimed_primary(object) == Some(owner.path())
+    let owns_mark =
+        |entry: &ManagedEntry| entry.fields["f:metadata"]["f:annotations"][format!("f:{OWNER}")].is_object();
+    let is_other_plugin = |entry: &ManagedEntry| entry.manager != own && entry.manager.ends_with("/children");
+    let is_own = entries.iter().any(|entry| entry.manager == own)
+        && !entries.iter().any(|entry| is_other_plugin(entry) && owns_mark(entry));
+
+    Ok(is_own && ownership::claimed_primary(object) == Some(owner.path()))
 }
 
 /// An object has one controller. If that no longer exists, the garbage collector is about to delete the object.
@@ -222,18 +219,20 @@ fn check(object: &Object, primary: &Object) -> Result<(), Obstacle> {
 
 /// Returns the merge patch that makes an object a child. An earlier operator's reference to the primary is removed,
 /// because it would have a Secret deleted that the host keeps.
-fn patch(owner: &Owner<'_>, id: &ObjectId, object: &Object) -> Value {
-    let mut references = list(&object.value_at("metadata.ownerReferences")).to_vec();
-    references.retain(|reference| reference["uid"] != owner.primary.uid());
-
-    let mut patch = owner.marks(id.at());
-    patch["metadata"]["annotations"][ADOPTING] =
-        ownership::reference(owner.user, &owner.path(), object).into();
-    patch["metadata"]["ownerReferences"] = Some(references).filter(|all| !all.is_empty()).into();
+fn patch(owner: &Owner<'_>, id: &ObjectId, object: &Object) -> Result<Value, Unreadable> {
+    let mut annotations = owner.mark_annotations(id.at());
+    annotations[ADOPTING] = ownership::reference(owner.user, &owner.path(), object).into();
     if object.annotation(OWNER).is_none() {
-        patch["metadata"]["annotations"][SHAPE] = UNAPPLIED.into();
+        annotations[SHAPE] = UNAPPLIED.into();
     }
-    patch
+
+    Ok(marking(annotations, lists::owner_references(object, |it| it.uid != owner.primary.uid())?))
+}
+
+/// Returns the merge patch that changes these annotations and replaces the owner references.
+fn marking(annotations: Value, references: Vec<OwnerReference>) -> Value {
+    let references = Some(references).filter(|all| !all.is_empty());
+    json!({ "metadata": { "annotations": annotations, "ownerReferences": references } })
 }
 
 /// Whether an object was adopted, and no apply has succeeded since.
@@ -258,7 +257,7 @@ pub(super) async fn finish(
 
     let manager = writer.child_manager();
     let edit = |latest: &Object| {
-        let entries = fields::take(&latest.to_value(), &manager);
+        let entries = fields::take(lists::managed_entries(latest)?, &manager);
         let metadata = json!({ "annotations": { ADOPTING: null }, "managedFields": entries });
         Ok(Some(Edit::Merge(json!({ "metadata": metadata }))))
     };

@@ -1,6 +1,7 @@
 //! Decides whether applying a child would change nothing. Pure. In case of doubt, the child is applied.
 
 use crate::foreign_fields::ForeignField;
+use crate::header::Metadata;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::patch::merge_patch;
 use serde_json::{Map, Value, json};
@@ -42,7 +43,7 @@ pub(crate) fn is_same(a: &Object, b: &Object) -> bool {
 
 /// Whether a handler has returned an object as it has read it.
 pub(crate) fn is_copy(desired: &Value, live: &Object) -> bool {
-    desired["metadata"]["uid"] == live.uid()
+    Metadata::of(desired).uid.get() == Some(live.uid())
         && Object::from_value(desired).is_ok_and(|desired| content(&desired) == content(live))
 }
 

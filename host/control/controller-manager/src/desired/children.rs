@@ -7,14 +7,16 @@ use super::adoption;
 use super::applied::{self, SHAPE};
 use super::exclusive;
 use super::kinds::{Child, Subject};
+use super::lists::{self, Operation};
 use super::owner_references;
 use super::ownership::{ADOPTING, Owner};
 use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::foreign_fields::ForeignField;
+use crate::header::Header;
 use crate::plan::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use orlop_apimachinery::json::{list, text};
+use orlop_apimachinery::json::text;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
 use orlop_queries::steps::Droppable;
@@ -172,7 +174,7 @@ impl<'c, 'w> Children<'c, 'w> {
         let changed = || refused(id, Reason::Conflict, "changed during the decision");
         let upgrade = |latest: &Object| {
             if applied::is_same_for(&body, latest, seen) {
-                Ok(upgrade_manager(latest, &manager))
+                upgrade_manager(latest, &manager)
             } else {
                 Err(changed())
             }
@@ -243,20 +245,22 @@ impl<'c, 'w> Children<'c, 'w> {
         merge_patch(&mut body, &json!({ "metadata": metadata }));
         merge_patch(&mut body, &Owner::of(self.writer.controller, self.subject).marks(id.at()));
         super::writes::remove_zero_timestamps(&mut body);
-        if body["apiVersion"] == "v1" && body["kind"] == "Secret" {
+        if Header::of(&body).is("v1", "Secret") {
             encode_string_data(&mut body);
         }
 
         let Subject { kind, object: primary, .. } = self.subject;
         let is_in_scope = primary.namespace().is_empty() || primary.namespace() == id.namespace;
         if retention::will_be_prunable(&mut body, live, self.writer) && is_in_scope {
-            body["metadata"]["ownerReferences"] = json!([{
+            let references = json!([{
                 "apiVersion": kind.declared.api_version, "kind": crate::paths::text(primary, "kind"),
                 "name": primary.name(), "uid": primary.uid(), "controller": true,
             }]);
+            merge_patch(&mut body, &json!({ "metadata": { "ownerReferences": references } }));
         }
 
-        body["metadata"]["annotations"][SHAPE] = applied::shape(&body).into();
+        let shape = applied::shape(&body);
+        merge_patch(&mut body, &json!({ "metadata": { "annotations": { SHAPE: shape } } }));
         owner_references::block(&mut body, live);
         body
     }
@@ -272,12 +276,11 @@ fn encode_string_data(secret: &mut Value) {
 
 /// Turns the fields that a child was created with into applied fields, so that an apply can remove them. kubectl does the
 /// same for objects from client-side apply.
-fn upgrade_manager(child: &Object, manager: &str) -> Option<Edit> {
-    let mut entries = list(&child.value_at("metadata.managedFields")).to_vec();
-    let own = entries.iter_mut().find(|entry| entry["manager"] == manager)?;
-    if own["operation"] != "Update" {
-        return None;
-    }
-    own["operation"] = "Apply".into();
-    Some(Edit::Merge(json!({ "metadata": { "managedFields": entries } })))
+fn upgrade_manager(child: &Object, manager: &str) -> Result<Option<Edit>, Failure> {
+    let mut entries = lists::managed_entries(child)?;
+    let own = entries.iter_mut().find(|entry| entry.manager == manager);
+    let Some(own) = own.filter(|own| own.operation == Some(Operation::Update)) else { return Ok(None) };
+
+    own.operation = Some(Operation::Apply);
+    Ok(Some(Edit::Merge(json!({ "metadata": { "managedFields": entries } }))))
 }

@@ -127,6 +127,6 @@ pub(crate) async fn collect(
 /// Asks the API server whether an object exists. A get could not tell a missing object from a kind that is not served.
 async fn exists(controller: &Controller, at: ResourceRef<'_>) -> Result<bool, ApiError> {
     let options = Filter::named(at.namespace, at.name).list_options();
-    let list = controller.caches.client.list(at.gvr, &options).await?;
-    Ok(list.items.iter().any(|object| object.name() == at.name))
+    let list = controller.caches.live(at.gvr, at.namespace).list_matching(&options).await?;
+    Ok(list.iter().any(|object| object.name() == at.name))
 }

@@ -4,8 +4,8 @@ use super::children::{Desired, refused};
 use super::kinds::Subject;
 use super::writer::ObjectId;
 use crate::controller::Controller;
+use crate::header::{Field, Metadata};
 use crate::plan::{Failure, PlanError, check_metadata};
-use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Reason};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -76,13 +76,15 @@ fn resolve(
 
     let served = controller.caches.served();
     let is_namespaced = served.is_namespaced(&gvr);
-    let namespace = match &body["metadata"]["namespace"] {
+    let metadata = Metadata::of(body);
+    let namespace = match metadata.namespace {
         _ if !is_namespaced => "",
-        unset if unset.is_null() || unset == "" => subject.object.namespace(),
-        namespace => text(namespace),
+        Field::Absent | Field::Valid("") => subject.object.namespace(),
+        Field::Valid(namespace) => namespace,
+        Field::Invalid => "",
     };
     let lacks_namespace = is_namespaced && namespace.is_empty();
-    let name = text(&body["metadata"]["name"]);
+    let name = metadata.name.text();
     let id = ObjectId { gvr: gvr.clone(), namespace: namespace.to_owned(), name: name.to_owned() };
 
     match checked {

@@ -140,12 +140,16 @@ impl<'o> Owner<'o> {
         digest(&[self.primary.uid(), self.selector])
     }
 
-    /// Returns the merge patch that marks a child, and removes the marks that it has from another object.
-    pub(crate) fn marks(&self, child: ResourceRef<'_>) -> Value {
-        let annotations = json!({
+    /// Returns the merge patch of the annotations that marks a child, and removes the marks that it has from another object.
+    pub(crate) fn mark_annotations(&self, child: ResourceRef<'_>) -> Value {
+        json!({
             OWNER: self.annotation(child), HEIR: self.heir(child), REFERENCE: null, SELECTED: self.selection(),
-        });
-        json!({ "metadata": { "annotations": annotations } })
+        })
+    }
+
+    /// Returns the merge patch of the object for [`Self::mark_annotations`].
+    pub(crate) fn marks(&self, child: ResourceRef<'_>) -> Value {
+        json!({ "metadata": { "annotations": self.mark_annotations(child) } })
     }
 
     pub(crate) fn owns(&self, gvr: &Gvr, object: &Object) -> bool {

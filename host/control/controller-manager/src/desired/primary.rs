@@ -8,10 +8,22 @@ use crate::plan::{Condition, ConditionStatus, Failure, Op, Plan};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::patch::{merge_diff, merge_patch};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
 const READY: &str = "Ready";
+
+/// A condition with the fields that the host adds.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StampedCondition<'a> {
+    #[serde(flatten)]
+    condition: &'a Condition,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    observed_generation: Option<i64>,
+    last_transition_time: &'a str,
+}
 
 fn set_finalizers<'f>(finalizers: impl Iterator<Item = &'f str>) -> Edit {
     Edit::Merge(json!({ "metadata": { "finalizers": finalizers.collect::<Vec<_>>() } }))
@@ -175,16 +187,16 @@ impl StatusUpdate {
         let generation = self.object.meta().generation;
         let mut conditions = list(&status["conditions"]).to_vec();
         for condition in &self.conditions {
-            let mut new = json!(condition);
-            if generation > 0 {
-                new["observedGeneration"] = generation.into();
-            }
-
-            let unchanged = list(&old["conditions"])
-                .iter()
-                .find(|it| it["type"] == new["type"] && it["status"] == new["status"]);
-            new["lastTransitionTime"] =
-                unchanged.and_then(|it| it["lastTransitionTime"].as_str()).unwrap_or(now).into();
+            let is_unchanged =
+                |it: &&Value| it["type"] == condition.kind && it["status"] == json!(condition.status);
+            let unchanged = list(&old["conditions"]).iter().find(is_unchanged);
+            let new = json!(StampedCondition {
+                condition,
+                observed_generation: Some(generation).filter(|generation| *generation > 0),
+                last_transition_time: unchanged
+                    .and_then(|it| it["lastTransitionTime"].as_str())
+                    .unwrap_or(now),
+            });
 
             match conditions.iter_mut().find(|it| it["type"] == condition.kind) {
                 Some(existing) => merge_patch(existing, &new),

@@ -11,12 +11,14 @@ use super::owner_references::unblocked;
 use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::apply;
+use crate::header::{Header, Metadata};
 use crate::plan::{Failure, Op};
-use orlop_apimachinery::json::list;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
 use orlop_client::{ApiError, PatchType, WriteOptions};
 use orlop_retention::{PRUNE, managed_fields};
+use orlop_types::nullable;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -128,33 +130,86 @@ fn explain_rejection(id: &ObjectId, error: &ApiError, may_delete: bool) -> Strin
     format!("its replacement would fail too: {:.150}; {advice}", rejected.public_message())
 }
 
+/// What a Service holds, and the fields that decide whether it may.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Holdings {
+    #[serde(deserialize_with = "nullable")]
+    spec: HeldSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct HeldSpec {
+    #[serde(rename = "type", deserialize_with = "nullable")]
+    service_type: String,
+    #[serde(rename = "clusterIP")]
+    cluster_ip: Option<String>,
+    #[serde(rename = "clusterIPs")]
+    cluster_ips: Option<Vec<String>>,
+    ip_families: Option<Vec<String>>,
+    ip_family_policy: Option<String>,
+    external_traffic_policy: Option<String>,
+    health_check_node_port: Option<u64>,
+    #[serde(deserialize_with = "nullable")]
+    ports: Vec<HeldPort>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct HeldPort {
+    node_port: Option<u64>,
+    protocol: Option<String>,
+}
+
+impl HeldPort {
+    fn key(&self) -> Option<(u64, &str)> {
+        Some((self.node_port?, self.protocol.as_deref().unwrap_or("TCP")))
+    }
+}
+
+impl HeldSpec {
+    fn keeps_addresses_of(&self, old: &Self) -> bool {
+        fn is_unchanged<T: PartialEq>(new: Option<&T>, old: Option<&T>) -> bool {
+            new.is_none() || new == old
+        }
+
+        is_unchanged(self.cluster_ip.as_ref(), old.cluster_ip.as_ref())
+            && is_unchanged(self.cluster_ips.as_ref(), old.cluster_ips.as_ref())
+            && is_unchanged(self.ip_families.as_ref(), old.ip_families.as_ref())
+            && is_unchanged(self.ip_family_policy.as_ref(), old.ip_family_policy.as_ref())
+    }
+}
+
 /// Leaves out the addresses and ports that the deletion of the old Service frees. A value stays where it is invalid anyway.
 fn without_held_values(mut new: Value, old: &Value) -> Value {
-    if new["apiVersion"] != "v1" || new["kind"] != "Service" || !new["spec"].is_object() {
+    if !Header::of(&new).is("v1", "Service") {
         return new;
     }
-    let old = &old["spec"];
-    let spec = &mut new["spec"];
+    // The dry run reports a field of the wrong type.
+    let (Ok(Holdings { spec: wanted }), Ok(Holdings { spec: old })) =
+        (Holdings::deserialize(&new), Holdings::deserialize(old))
+    else {
+        return new;
+    };
+    let Some(spec) = new.get_mut("spec").filter(|spec| spec.is_object()) else { return new };
 
-    let is_unchanged = |field: &str| spec[field].is_null() || spec[field] == old[field];
-    let keeps_addresses =
-        ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"].into_iter().all(is_unchanged);
-    if keeps_addresses && spec["clusterIP"] != "None" && spec["type"] != "ExternalName" {
+    let has_addresses = wanted.cluster_ip.as_deref() != Some("None") && wanted.service_type != "ExternalName";
+    if has_addresses && wanted.keeps_addresses_of(&old) {
         merge_patch(spec, &json!({ "clusterIP": null, "clusterIPs": null }));
     }
 
-    let has_health_check = spec["type"] == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local";
-    if has_health_check && spec["healthCheckNodePort"] == old["healthCheckNodePort"] {
+    let is_balanced = wanted.service_type == "LoadBalancer";
+    let has_health_check = is_balanced && wanted.external_traffic_policy.as_deref() == Some("Local");
+    if has_health_check && wanted.health_check_node_port == old.health_check_node_port {
         merge_patch(spec, &json!({ "healthCheckNodePort": null }));
     }
 
-    if spec["type"] == "NodePort" || spec["type"] == "LoadBalancer" {
-        let key = |port: &Value| {
-            Some((port["nodePort"].as_u64()?, port["protocol"].as_str().unwrap_or("TCP").to_owned()))
-        };
-        let mut held: HashSet<_> = list(&old["ports"]).iter().filter_map(key).collect();
-        for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
-            if key(port).is_some_and(|key| held.remove(&key)) {
+    if is_balanced || wanted.service_type == "NodePort" {
+        let mut held: HashSet<_> = old.ports.iter().filter_map(HeldPort::key).collect();
+        let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
+        for (port, wanted) in ports.zip(&wanted.ports) {
+            if wanted.key().is_some_and(|key| held.remove(&key)) {
                 merge_patch(port, &json!({ "nodePort": null }));
             }
         }
@@ -166,14 +221,14 @@ fn without_held_values(mut new: Value, old: &Value) -> Value {
 fn requested(desired: &Value, live: &Value, manager: &str) -> Option<bool> {
     let is_own =
         managed_fields(live, manager)["f:metadata"]["f:annotations"][format!("f:{REPLACE}")].is_object();
-    let by_user = live["metadata"]["annotations"][REPLACE].as_str().filter(|_| !is_own);
-    by_user.or_else(|| desired["metadata"]["annotations"][REPLACE].as_str()).map(|value| value == "true")
+    let by_user = Metadata::of(live).annotation(REPLACE).filter(|_| !is_own);
+    by_user.or_else(|| Metadata::of(desired).annotation(REPLACE)).map(|value| value == "true")
 }
 
 /// Whether the existing child may be pruned. The rejected update may be the first with the handler's annotation.
 fn may_delete(update: &Value, mut live: Value, manager: &str) -> bool {
     if let Some(prune) = retention::annotation(update) {
-        live["metadata"]["annotations"][PRUNE] = prune.into();
+        merge_patch(&mut live, &json!({ "metadata": { "annotations": { PRUNE: prune } } }));
     }
     Object::from_value(&live).is_ok_and(|live| retention::check_live(&live, manager).is_ok())
 }

@@ -6,11 +6,13 @@ use super::adoption;
 use super::applied;
 use super::collection::is_out_of_scope;
 use super::kinds::Child;
+use super::lists;
 use super::writer::{Edit, ObjectId, Writer};
+use crate::header::{Header, Metadata};
 use crate::plan::Failure;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::json::{list, text};
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_retention::{PRUNE, has_foreign_data, managed_fields, stores_data};
 use serde_json::{Value, json};
@@ -35,12 +37,13 @@ pub(crate) enum Retention {
 }
 
 pub(super) fn annotation(object: &Value) -> Option<&str> {
-    object["metadata"]["annotations"][PRUNE].as_str()
+    Metadata::of(object).annotation(PRUNE)
 }
 
 fn check(object: &Value, annotation: Option<&str>, has_foreign_data: bool) -> Result<(), Retention> {
-    let (group, _) = split_api_version(text(&object["apiVersion"]));
-    match (group, text(&object["kind"]), annotation) {
+    let header = Header::of(object);
+    let (group, _) = split_api_version(header.api_version.text());
+    match (group, header.kind.text(), annotation) {
         ("", "Namespace", _) | ("apiextensions.k8s.io", "CustomResourceDefinition", _) => {
             Err(Retention::Container)
         }
@@ -119,12 +122,13 @@ fn refers_to(child: &Object, primary: &Object) -> bool {
     child.meta().owner_references.iter().any(|owner| *owner.uid == *primary.uid())
 }
 
-fn remove_reference(child: &Object, primary: &Object) -> Option<Edit> {
-    refers_to(child, primary).then(|| {
-        let mut owners = list(&child.value_at("metadata.ownerReferences")).to_vec();
-        owners.retain(|owner| owner["uid"] != primary.uid());
-        Edit::Merge(json!({ "metadata": { "ownerReferences": owners } }))
-    })
+fn remove_reference(child: &Object, primary: &Object) -> Result<Option<Edit>, Failure> {
+    if !refers_to(child, primary) {
+        return Ok(None);
+    }
+
+    let others = lists::owner_references(child, |owner| owner.uid != primary.uid())?;
+    Ok(Some(Edit::Merge(json!({ "metadata": { "ownerReferences": others } }))))
 }
 
 /// Removes the owner references of children that a user has protected or added data to. This must not wait for a plan
@@ -141,7 +145,7 @@ pub(crate) async fn release_protected(
             check_live(object, &manager),
             Err(Retention::OptedOut | Retention::ForeignData | Retention::Claims)
         ) {
-            writer.edit(gvr, object.clone(), |latest| Ok(remove_reference(latest, primary))).await?;
+            writer.edit(gvr, object.clone(), |latest| remove_reference(latest, primary)).await?;
         }
     }
     Ok(())
@@ -194,7 +198,7 @@ async fn prune_for(
             Ok(()) | Err(Retention::Unapplied) if !applied::is_same(latest, object) => Err(changed()),
             Ok(()) => Ok(Some(Edit::Delete)),
             Err(Retention::Unapplied) => Ok(Some(adoption::release())),
-            Err(_) => Ok(primary.and_then(|primary| remove_reference(latest, primary))),
+            Err(_) => primary.map_or(Ok(None), |primary| remove_reference(latest, primary)),
         };
         result = result.and(writer.edit(gvr, object.clone(), edit).await.map(drop));
         if writer.reads.is_stale {

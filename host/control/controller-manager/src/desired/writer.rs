@@ -158,7 +158,7 @@ impl<'w> Writer<'w> {
                 result => return result,
             };
 
-            match self.controller.caches.client.get(id.at()).await {
+            match self.controller.caches.live(&id.gvr, &id.namespace).get(&id.name).await {
                 Err(error) if error.is_not_found() => return Ok(None),
                 Ok(latest) if latest.uid() != object.uid() => return Ok(None),
                 Ok(latest) if failure.reason == "Conflict" && attempts < MAX_ATTEMPTS => object = latest,

@@ -1,9 +1,10 @@
 //! Performs the writes of a handler, each with the precondition that follows from what the handler has read.
 
 use super::applied;
+use super::lists::{self, ManagedEntry, Operation};
 use super::writer::{MAX_ATTEMPTS, ObjectId, Writer};
+use crate::header::Header;
 use crate::keys::Key;
-use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{ApiError, DeleteOptions, PatchType, Propagation, WriteOptions};
@@ -62,17 +63,17 @@ impl Writer<'_> {
     /// replaces it, although each of its own applies removed those of the previous one.
     async fn release_shared_manager(&self, write: &Write, id: &ObjectId, stored: &Object) -> WriteResult {
         let manager = &self.controller.applier.manager;
-        let entries = stored.value_at("metadata.managedFields");
-        let is_shared = |entry: &Value| {
-            entry["manager"] == **manager
-                && entry["operation"] == "Apply"
-                && text(&entry["subresource"]) == write.subresource
+        let is_shared = |entry: &ManagedEntry| {
+            entry.manager == *manager
+                && entry.operation == Some(Operation::Apply)
+                && entry.subresource == write.subresource
         };
-        if !list(&entries).iter().any(is_shared) {
+        if !lists::managed_entries(stored)?.iter().any(is_shared) {
             return Ok(None);
         }
 
-        let body = json!({ "apiVersion": write.api_version, "kind": write.body["kind"], "metadata": { "name": id.name } });
+        let kind = Header::of(&write.body).kind.get();
+        let body = json!({ "apiVersion": write.api_version, "kind": kind, "metadata": { "name": id.name } });
         let options = WriteOptions { field_manager: manager.clone(), ..WriteOptions::default() };
         self.send_write(&Write { body, ..write.clone() }, id, stored.uid(), None, &options).await
     }
@@ -155,7 +156,7 @@ impl Writer<'_> {
             }
 
             // Other controllers write the status all the time.
-            match self.controller.caches.client.get(id.at()).await {
+            match self.controller.caches.live(&id.gvr, &id.namespace).get(&id.name).await {
                 Ok(latest) if applied::is_same(&latest, &seen) => version = latest.meta().resource_version,
                 _ => return result,
             }

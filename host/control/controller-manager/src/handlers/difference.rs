@@ -6,8 +6,8 @@ use super::decision::{Decided, Undecided};
 use super::revision::{Input, side_effect};
 use crate::declaration::Declaration;
 use crate::framework::Difference;
+use crate::header::Header;
 use crate::plan::{Event, Op, Plan, PlannedWrite};
-use orlop_apimachinery::json::text;
 use orlop_apimachinery::patch::{merge_diff, merge_patch};
 use orlop_queries::{Https, Query};
 use serde_json::{Map, Value, json};
@@ -68,10 +68,9 @@ impl Outline {
         let has_children = input.subject.as_ref().is_some_and(|subject| !subject.children.is_empty());
         effects["prunes children"] = (has_children && plan.children.is_some()).then_some(true).into();
         for child in plan.children.iter().flatten() {
-            let metadata = &child["metadata"];
-            let namespace = metadata["namespace"].as_str().unwrap_or(&input.key.namespace);
-            effects[format!("child ({} {namespace}/{})", text(&child["kind"]), text(&metadata["name"]))] =
-                child.clone();
+            let Header { kind, metadata, .. } = Header::of(child);
+            let namespace = metadata.namespace.get().unwrap_or(&input.key.namespace);
+            effects[format!("child ({} {namespace}/{})", kind.text(), metadata.name.text())] = child.clone();
         }
 
         for (i, write) in plan.writes.iter().enumerate() {

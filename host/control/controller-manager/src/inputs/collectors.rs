@@ -4,7 +4,7 @@ use crate::cache::{Caches, IndexKind};
 use crate::collectable::{collectable, is_deletable};
 use crate::paths;
 use orlop_apimachinery::{Object, Status};
-use orlop_client::{ApiError, ListOptions, ResourceRef};
+use orlop_client::ApiError;
 use serde_json::{Value, json};
 
 /// Returns `metadata` without the potentially large fields that collectors do not read.
@@ -20,15 +20,14 @@ fn metadata(object: &Object) -> Value {
 pub(super) async fn content(caches: &Caches, namespace: &str) -> Result<Vec<Value>, ApiError> {
     let mut found = Vec::new();
     for resource in caches.served().all().iter().filter(|it| it.namespaced && is_deletable(it)) {
-        let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
-        let list = match caches.client.list(&resource.gvr, &options).await {
+        let list = match caches.live(&resource.gvr, namespace).list().await {
             Ok(list) => list,
             // A resource that is no longer served has no objects.
             Err(error) if error.is_not_found() => continue,
             Err(error) => return Err(error),
         };
-        if !list.items.is_empty() {
-            let items: Vec<Value> = list.items.iter().map(|o| json!({"metadata": metadata(o)})).collect();
+        if !list.is_empty() {
+            let items: Vec<Value> = list.iter().map(|o| json!({"metadata": metadata(o)})).collect();
             found.push(json!({
                 "apiVersion": resource.gvr.api_version(),
                 "resource": resource.gvr.resource,
@@ -66,7 +65,7 @@ pub(super) async fn owners(caches: &Caches, object: &Object) -> Result<Vec<Value
         let cached = caches.cached_owner(owner, object.namespace());
         let owner_object = match cached {
             Some(cached) => Some(cached),
-            None => match caches.client.get(ResourceRef::new(&gvr, &namespace, &owner.name)).await {
+            None => match caches.live(&gvr, &namespace).get(&owner.name).await {
                 Ok(live) => (live.uid() == owner.uid.as_ref()).then_some(live),
                 Err(error) if is_about(&error, &owner.name) => None,
                 // The type was removed meanwhile, so it is unknown whether the object exists.

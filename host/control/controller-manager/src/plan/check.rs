@@ -3,6 +3,7 @@
 //! The API server checks the write's body.
 
 use super::{Event, MAX_COUNT, Op, Write};
+use crate::header::Metadata;
 use orlop_client::write::UnknownFields;
 
 /// A write that must not be performed. The author must fix the plugin. The message never contains a body.
@@ -118,7 +119,7 @@ fn invalid_value(write: &Write) -> Option<&'static str> {
         ("both `jsonPatch` and `strategicMerge`", write.json_patch && write.strategic_merge),
         (
             "a `name` other than the `metadata.name` of its body",
-            creates_object && !write.name.is_empty() && write.body["metadata"]["name"] != write.name,
+            creates_object && !write.name.is_empty() && Metadata::of(&write.body).name.text() != write.name,
         ),
         (
             "an `event` or a `failureEvent` whose `type` is not Normal or Warning",

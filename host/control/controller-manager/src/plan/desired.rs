@@ -2,7 +2,7 @@
 
 use super::Plan;
 use crate::declaration::Declaration;
-use orlop_apimachinery::json::text;
+use crate::header::Header;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -68,13 +68,10 @@ pub enum PlanError {
 
 impl PlanError {
     pub(crate) fn not_owned(position: usize, child: &Value) -> Self {
-        let kind = format!("{} {}", text(&child["apiVersion"]), text(&child["kind"]));
+        let child = Header::of(child);
+        let kind = format!("{} {}", child.api_version.text(), child.kind.text());
         Self::NotOwned { position, kind }
     }
-}
-
-fn has_only_strings(map: &Value) -> bool {
-    map.is_null() || map.as_object().is_some_and(|map| map.values().all(Value::is_string))
 }
 
 impl Plan {
@@ -117,13 +114,13 @@ impl Plan {
 
 /// Checks the fields of a child that the host reads.
 pub(crate) fn check_metadata(position: usize, child: &Value) -> Result<(), PlanError> {
-    if child["metadata"]["name"].as_str().is_none_or(str::is_empty) {
+    let Header { api_version, metadata, string_data, .. } = Header::of(child);
+    if metadata.name.text().is_empty() {
         return Err(PlanError::Unnamed(position));
     }
 
-    let namespace = &child["metadata"]["namespace"];
-    let is_readable = (namespace.is_null() || namespace.is_string())
-        && has_only_strings(&child["metadata"]["annotations"])
-        && (child["apiVersion"] != "v1" || has_only_strings(&child["stringData"]));
+    let is_readable = !metadata.namespace.is_invalid()
+        && metadata.annotations.has_only_strings()
+        && (api_version.text() != "v1" || string_data.has_only_strings());
     if is_readable { Ok(()) } else { Err(PlanError::NotAString(position)) }
 }

@@ -1,6 +1,7 @@
 //! The writes of a plan: those that all plugins can request, and `op: apply`, which only controllers have.
 
 use super::{Op, Write};
+use crate::header::Metadata;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -56,9 +57,12 @@ impl<'de> Visitor<'de> for WriteVisitor {
         let mut write = Write::deserialize(MapAccessDeserializer::new(&mut fields))?;
 
         if fields.is_apply {
-            for (field, name) in [(&mut write.namespace, "namespace"), (&mut write.name, "name")] {
+            let metadata = Metadata::of(&write.body);
+            for (field, given) in
+                [(&mut write.namespace, metadata.namespace), (&mut write.name, metadata.name)]
+            {
                 if field.is_empty() {
-                    field.push_str(write.body["metadata"][name].as_str().unwrap_or_default());
+                    field.push_str(given.text());
                 }
             }
         }

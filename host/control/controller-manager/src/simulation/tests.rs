@@ -1,4 +1,5 @@
 use super::*;
+use orlop_apimachinery::json::text;
 use orlop_client::{ApiResource, DeleteOptions, ResourceRef};
 use orlop_testkit::MemoryApi;
 use serde_json::{Value, json};

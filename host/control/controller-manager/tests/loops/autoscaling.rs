@@ -1,19 +1,17 @@
 //! HorizontalPodAutoscalers, which read scales and pod metrics from the API.
 
-use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, resources, value};
+use crate::harness::{Cluster, plugin, resources, value};
 use orlop_apimachinery::Gvr;
 use orlop_builtin_controllers::horizontal_pod_autoscaler::HorizontalPodAutoscaler;
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::{API_SERVICES, DEPLOYMENTS, HORIZONTAL_POD_AUTOSCALERS, POD_METRICS, PODS};
 use serde_json::json;
-
-static AUTOSCALERS: Gvr = Gvr::new("autoscaling", "v2", "horizontalpodautoscalers");
-static METRICS: Gvr = Gvr::new("metrics.k8s.io", "v1beta1", "pods");
 
 #[tokio::test]
 async fn a_workload_scales_with_its_pod_metrics() {
     let api = MemoryApi::new();
     let mut served = resources();
-    served.push(MemoryApi::describe(&AUTOSCALERS, "HorizontalPodAutoscaler", true));
+    served.push(MemoryApi::describe(&HORIZONTAL_POD_AUTOSCALERS, "HorizontalPodAutoscaler", true));
     api.serve(served);
     // The in-memory API returns the object itself as its scale.
     let web = json!({"metadata": {"name": "web", "namespace": "default"}, "spec": {"replicas": 1},
@@ -29,7 +27,7 @@ async fn a_workload_scales_with_its_pod_metrics() {
         api.put(&PODS, pod).unwrap();
         let usage = json!({"metadata": metadata, "timestamp": "2026-01-02T00:00:00Z", "window": "20s",
             "containers": container("usage", used)});
-        api.put(&METRICS, usage).unwrap();
+        api.put(&POD_METRICS, usage).unwrap();
     }
     let spec = plugin::<HorizontalPodAutoscaler>(
         orlop_builtin_controllers::horizontal_pod_autoscaler::MANIFEST,
@@ -43,8 +41,9 @@ async fn a_workload_scales_with_its_pod_metrics() {
             "metrics": [{"type": "Resource", "resource":
                 {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}}]}})
     };
-    cluster.api.put(&AUTOSCALERS, autoscaler("web", "Deployment")).unwrap();
-    let status = |name: &str| value(cluster.api.peek(&AUTOSCALERS, "default", name))["status"].clone();
+    cluster.api.put(&HORIZONTAL_POD_AUTOSCALERS, autoscaler("web", "Deployment")).unwrap();
+    let status =
+        |name: &str| value(cluster.api.peek(&HORIZONTAL_POD_AUTOSCALERS, "default", name))["status"].clone();
     cluster
         .until("the workload has four replicas", || {
             let web = value(cluster.api.peek(&DEPLOYMENTS, "default", "web"));
@@ -54,7 +53,7 @@ async fn a_workload_scales_with_its_pod_metrics() {
     assert_eq!(status("web")["currentMetrics"][0]["resource"]["current"]["averageUtilization"], 200);
     cluster.until("an Event says so", || cluster.events("SuccessfulRescale").len() == 1).await;
 
-    cluster.api.put(&AUTOSCALERS, autoscaler("lost", "Nothing")).unwrap();
+    cluster.api.put(&HORIZONTAL_POD_AUTOSCALERS, autoscaler("lost", "Nothing")).unwrap();
     let message = "the HPA controller was unable to get the target's current scale: no matches for kind \"Nothing\" in group \"apps\"";
     cluster
         .until("a target of no known kind is reported", || {
@@ -66,10 +65,9 @@ async fn a_workload_scales_with_its_pod_metrics() {
 
 #[tokio::test]
 async fn adapters_are_queried_and_one_that_hangs_delays_no_other() {
-    static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
     let api = MemoryApi::new();
     let mut served = resources();
-    served.push(MemoryApi::describe(&AUTOSCALERS, "HorizontalPodAutoscaler", true));
+    served.push(MemoryApi::describe(&HORIZONTAL_POD_AUTOSCALERS, "HorizontalPodAutoscaler", true));
     served.push(MemoryApi::describe(&API_SERVICES, "APIService", false));
     api.serve(served);
     for (version, available) in [("v1beta1", "True"), ("v1beta2", "False")] {
@@ -113,14 +111,15 @@ async fn adapters_are_queried_and_one_that_hangs_delays_no_other() {
             "describedObject": described, "target": {"type": "AverageValue", "averageValue": "10"}});
         let spec = json!({"maxReplicas": 10, "metrics": [{"type": kind, kind.to_lowercase(): source}],
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}});
-        api.put(&AUTOSCALERS, json!({"metadata": metadata, "spec": spec})).unwrap();
+        api.put(&HORIZONTAL_POD_AUTOSCALERS, json!({"metadata": metadata, "spec": spec})).unwrap();
     }
     let spec = plugin::<HorizontalPodAutoscaler>(
         orlop_builtin_controllers::horizontal_pod_autoscaler::MANIFEST,
         "{}",
     );
     let cluster = Cluster::serving(api, vec![spec], false);
-    let status = |name: &str| value(cluster.api.peek(&AUTOSCALERS, "default", name))["status"].clone();
+    let status =
+        |name: &str| value(cluster.api.peek(&HORIZONTAL_POD_AUTOSCALERS, "default", name))["status"].clone();
     for name in ["external", "pods", "object", "namespace"] {
         cluster.until(name, || status(name)["desiredReplicas"] == 3).await;
     }

@@ -1,17 +1,14 @@
 //! A failing plugin does not affect the others.
 
-use crate::harness::{Cluster, DEPLOYMENTS, PODS};
+use crate::harness::Cluster;
 use crate::workloads::{deployment, is_rolled_out, workloads};
-use orlop_apimachinery::Gvr;
 use orlop_controller_manager::{
     ControllerInstance, ControllerPlugin, ControllerSpec, Declaration, Grant, PluginFailure,
 };
 use orlop_testkit::{MemoryApi, Verb};
+use orlop_types::resources::{CONFIG_MAPS, DEPLOYMENTS, NODES, PODS};
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 pub(crate) type Answer = fn(&Value) -> Result<Vec<u8>, PluginFailure>;
 
@@ -149,11 +146,11 @@ fn labelling(api: MemoryApi, declaration: &Value) -> Cluster {
 
 fn put(cluster: &Cluster, name: &str, data: Value) {
     let object = json!({"metadata": {"name": name, "namespace": "d"}, "data": data});
-    cluster.api.put(&CONFIGMAPS, object).unwrap();
+    cluster.api.put(&CONFIG_MAPS, object).unwrap();
 }
 
 fn seen(cluster: &Cluster, name: &str) -> bool {
-    let object = cluster.api.peek(&CONFIGMAPS, "d", name).unwrap();
+    let object = cluster.api.peek(&CONFIG_MAPS, "d", name).unwrap();
     object.meta().labels.iter().any(|(key, _)| **key == *"seen")
 }
 
@@ -167,7 +164,7 @@ async fn an_object_without_the_required_field_produces_no_key() {
     put(&cluster, "b", json!({"color": "red"}));
     cluster.until("the coloured one is looked at", || seen(&cluster, "b")).await;
     assert!(!seen(&cluster, "a"), "it came first, and has no colour");
-    cluster.api.modify(&CONFIGMAPS, "d", "a", |object| object["data"]["color"] = json!("red")).unwrap();
+    cluster.api.modify(&CONFIG_MAPS, "d", "a", |object| object["data"]["color"] = json!("red")).unwrap();
     cluster.until("so is the other, when it has one", || seen(&cluster, "a")).await;
     cluster.stop().await;
 }

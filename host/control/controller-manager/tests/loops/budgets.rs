@@ -1,11 +1,12 @@
 //! PodDisruptionBudgets, and aggregated ClusterRoles.
 
-use crate::harness::{BUDGETS, Cluster, DEPLOYMENTS, PODS, ROLES, plugin, resources, value};
+use crate::harness::{Cluster, plugin, resources, value};
 use crate::workloads::{deployment, is_rolled_out, workloads};
 use orlop_apimachinery::Gvr;
 use orlop_builtin_controllers::clusterrole_aggregation::ClusterRoleAggregation;
 use orlop_builtin_controllers::disruption::Disruption;
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::{CLUSTER_ROLES, DEPLOYMENTS, POD_DISRUPTION_BUDGETS, PODS};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -16,10 +17,10 @@ async fn a_budget_follows_the_deployment_whose_pods_it_guards() {
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
         "metadata": {"name": "web", "namespace": "default"},
         "spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "web"}}}});
-    cluster.api.put(&BUDGETS, budget).unwrap();
+    cluster.api.put(&POD_DISRUPTION_BUDGETS, budget).unwrap();
     cluster.api.put(&DEPLOYMENTS, deployment("web", 3, "a")).unwrap();
     let counts = || {
-        let status = value(cluster.api.peek(&BUDGETS, "default", "web"))["status"].clone();
+        let status = value(cluster.api.peek(&POD_DISRUPTION_BUDGETS, "default", "web"))["status"].clone();
         ["expectedPods", "desiredHealthy", "currentHealthy", "disruptionsAllowed"]
             .map(|key| status[key].as_i64().unwrap_or(-1))
     };
@@ -47,17 +48,17 @@ async fn a_role_with_the_label_adds_to_the_aggregated_one() {
     let rule = |resource: &str| json!({"verbs": ["get"], "apiGroups": ["x.io"], "resources": [resource]});
     let whole = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "view"},
         "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"to-view": "true"}}]}});
-    cluster.api.put(&ROLES, whole).unwrap();
+    cluster.api.put(&CLUSTER_ROLES, whole).unwrap();
     let part = |name: &str, rules: &[Value]| {
         json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
             "metadata": {"name": name, "labels": {"to-view": "true"}}, "rules": rules})
     };
-    let rules = || value(cluster.api.peek(&ROLES, "", "view"))["rules"].clone();
-    cluster.api.put(&ROLES, part("b", &[rule("bees")])).unwrap();
+    let rules = || value(cluster.api.peek(&CLUSTER_ROLES, "", "view"))["rules"].clone();
+    cluster.api.put(&CLUSTER_ROLES, part("b", &[rule("bees")])).unwrap();
     cluster.until("one part is there", || rules() == json!([rule("bees")])).await;
-    cluster.api.put(&ROLES, part("a", &[rule("ants")])).unwrap();
+    cluster.api.put(&CLUSTER_ROLES, part("a", &[rule("ants")])).unwrap();
     cluster.until("both parts are there", || rules() == json!([rule("ants"), rule("bees")])).await;
-    cluster.api.modify(&ROLES, "", "b", |r| r["metadata"]["labels"] = json!({})).unwrap();
+    cluster.api.modify(&CLUSTER_ROLES, "", "b", |r| r["metadata"]["labels"] = json!({})).unwrap();
     cluster.until("a part is gone", || rules() == json!([rule("ants")])).await;
     cluster.stop().await;
 }
@@ -82,14 +83,15 @@ async fn a_budget_reads_the_scale_of_a_custom_resource() {
         pod["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": kind, "name": "db", "uid": uid, "controller": true}]);
         api.put(&PODS, pod).unwrap();
         let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": name}}});
-        api.put(&BUDGETS, json!({"metadata": metadata(name), "spec": spec})).unwrap();
+        api.put(&POD_DISRUPTION_BUDGETS, json!({"metadata": metadata(name), "spec": spec})).unwrap();
     }
     let cluster = Cluster::serving(
         api,
         vec![plugin::<Disruption>(orlop_builtin_controllers::disruption::MANIFEST, "{}")],
         false,
     );
-    let status = |name: &str| value(cluster.api.peek(&BUDGETS, "default", name))["status"].clone();
+    let status =
+        |name: &str| value(cluster.api.peek(&POD_DISRUPTION_BUDGETS, "default", name))["status"].clone();
     cluster.until("the scale is expected", || status("db")["expectedPods"] == 3).await;
     for (name, message) in [
         ("replaced", "found no controllers for pod \"replaced\""),

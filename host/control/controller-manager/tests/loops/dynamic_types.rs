@@ -2,17 +2,16 @@
 
 use crate::broken::{declared, plans};
 use crate::garbage_collection::collector;
-use crate::harness::{Cluster, PODS, resources};
+use crate::harness::{Cluster, resources};
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
 use orlop_testkit::{MemoryApi, Verb};
+use orlop_types::resources::{CONFIG_MAPS, CUSTOM_RESOURCE_DEFINITIONS, PODS};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 static WIDGETS: Gvr = Gvr::new("example.com", "v1", "widgets");
-static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static DEFINITIONS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
 /// A UID that no object has.
 const UNKNOWN_UID: &str = "00000000-0000-4000-8000-00000000dead";
@@ -80,14 +79,14 @@ async fn the_collector_learns_of_types_as_they_come_and_go() {
         });
     }
     let mut list = resources();
-    list.push(MemoryApi::describe(&DEFINITIONS, "CustomResourceDefinition", false));
+    list.push(MemoryApi::describe(&CUSTOM_RESOURCE_DEFINITIONS, "CustomResourceDefinition", false));
     api.serve(list.clone());
     let cluster = Cluster::serving(api, vec![collector()], false);
-    let exists = |name: &str| cluster.api.peek(&CONFIGMAPS, "default", name).is_some();
+    let exists = |name: &str| cluster.api.peek(&CONFIG_MAPS, "default", name).is_some();
     let stray = |name: &str| {
         let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "none", "uid": UNKNOWN_UID});
         let meta = json!({"name": name, "namespace": "default", "ownerReferences": [owner]});
-        cluster.api.put(&CONFIGMAPS, json!({"metadata": meta})).unwrap();
+        cluster.api.put(&CONFIG_MAPS, json!({"metadata": meta})).unwrap();
     };
     stray("one");
     cluster.until("the collector runs", || !exists("one")).await;
@@ -95,10 +94,13 @@ async fn the_collector_learns_of_types_as_they_come_and_go() {
 
     list.push(MemoryApi::describe(&WIDGETS, "Widget", true));
     cluster.api.serve(list.clone());
-    cluster.api.put(&DEFINITIONS, json!({"metadata": {"name": "widgets.example.com"}})).unwrap();
+    cluster
+        .api
+        .put(&CUSTOM_RESOURCE_DEFINITIONS, json!({"metadata": {"name": "widgets.example.com"}}))
+        .unwrap();
     cluster.until("the type is watched", || watched.load(Ordering::SeqCst)).await;
     let first = cluster.api.put(&WIDGETS, widget("first")).unwrap();
-    cluster.api.put(&CONFIGMAPS, owned("of-first", "first", first.uid())).unwrap();
+    cluster.api.put(&CONFIG_MAPS, owned("of-first", "first", first.uid())).unwrap();
     let delete = async |name: &str| {
         let at = ResourceRef::new(&WIDGETS, "default", name);
         cluster.api.delete(at, &DeleteOptions::default()).await.unwrap();
@@ -108,9 +110,9 @@ async fn the_collector_learns_of_types_as_they_come_and_go() {
 
     // The type is removed. Its objects' deletions are observed, but the API can no longer confirm them.
     let second = cluster.api.put(&WIDGETS, widget("second")).unwrap();
-    cluster.api.put(&CONFIGMAPS, owned("of-second", "second", second.uid())).unwrap();
+    cluster.api.put(&CONFIG_MAPS, owned("of-second", "second", second.uid())).unwrap();
     unserved.store(true, Ordering::SeqCst);
-    cluster.api.put(&CONFIGMAPS, owned("of-unknown", "unknown", UNKNOWN_UID)).unwrap();
+    cluster.api.put(&CONFIG_MAPS, owned("of-unknown", "unknown", UNKNOWN_UID)).unwrap();
     stray("three");
     cluster.until("the collector has seen the ConfigMaps", || !exists("three")).await;
     delete("second").await;
@@ -118,7 +120,7 @@ async fn the_collector_learns_of_types_as_they_come_and_go() {
     list.pop();
     cluster.api.serve(list);
     let relabel = |d: &mut Value| d["metadata"]["labels"] = json!({"a": "b"});
-    cluster.api.modify(&DEFINITIONS, "", "widgets.example.com", relabel).unwrap();
+    cluster.api.modify(&CUSTOM_RESOURCE_DEFINITIONS, "", "widgets.example.com", relabel).unwrap();
     stray("two");
     cluster.until("the collector still runs", || !exists("two")).await;
     assert!(exists("of-unknown"), "an owner of unknown state may exist");

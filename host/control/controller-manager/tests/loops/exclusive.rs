@@ -3,15 +3,14 @@
 use crate::field_managers::edit;
 use crate::harness::Cluster;
 use crate::scripted::{Scripted, child, start};
-use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_apimachinery::{Reason, Status};
 use orlop_controller_manager::ControllerSpec;
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::{NETWORK_POLICIES, SERVICES};
 use serde_json::{Value, json};
 
 const POLICY: &str = "networkpolicies/deny";
 const OWNER: &str = "/metadata/annotations/orlop.dev~1owner";
-static POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
 
 fn deny_all() -> Value {
     json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"]})
@@ -44,7 +43,7 @@ async fn with_children(exclusive: Option<bool>) -> Cluster {
 fn open_policy(cluster: &Cluster) {
     let patch =
         json!({"metadata": {"labels": {"team": "a"}}, "spec": {"ingress": [{}], "policyTypes": ["Ingress"]}});
-    cluster.api.modify(&POLICIES, "default", "deny", |policy| edit(policy, &patch)).unwrap();
+    cluster.api.modify(&NETWORK_POLICIES, "default", "deny", |policy| edit(policy, &patch)).unwrap();
 }
 
 /// Has the effect of `kubectl replace` with a manifest that adds a rule.
@@ -53,7 +52,7 @@ fn replace_policy(cluster: &Cluster) {
         "metadata": {"annotations": null, "ownerReferences": null},
         "spec": {"ingress": [{}]},
     });
-    cluster.api.modify(&POLICIES, "default", "deny", |policy| edit(policy, &patch)).unwrap();
+    cluster.api.modify(&NETWORK_POLICIES, "default", "deny", |policy| edit(policy, &patch)).unwrap();
 }
 
 fn share(cluster: &Cluster, resources: &str) {
@@ -151,7 +150,7 @@ async fn a_child_that_loses_its_mark_and_all_its_fields_is_known_by_its_uid() {
         edit(policy, &patch);
         assert!(!policy.to_string().contains("/children"), "{policy}");
     };
-    cluster.api.modify(&POLICIES, "default", "deny", replace).unwrap();
+    cluster.api.modify(&NETWORK_POLICIES, "default", "deny", replace).unwrap();
 
     cluster.becomes(POLICY, "/spec", deny_all()).await;
     assert_eq!(cluster.get(POLICY, OWNER), mark);
@@ -169,7 +168,7 @@ async fn a_child_that_is_replaced_by_a_copy_of_another_is_known_by_its_uid() {
         "metadata": {"annotations": {"orlop.dev/owner": "namespaces//other/0123"}, "ownerReferences": [other]},
         "spec": {"ingress": [{}]},
     });
-    cluster.api.modify(&POLICIES, "default", "deny", |policy| edit(policy, &patch)).unwrap();
+    cluster.api.modify(&NETWORK_POLICIES, "default", "deny", |policy| edit(policy, &patch)).unwrap();
 
     cluster.becomes(POLICY, "/spec", deny_all()).await;
     assert_eq!(cluster.get(POLICY, OWNER), mark);
@@ -188,7 +187,7 @@ async fn a_child_that_another_plugin_has_taken_over_is_not_taken_back() {
         policy["metadata"]["annotations"]["orlop.dev/owner"] = "namespaces//other/0123".into();
         policy["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
     };
-    cluster.api.modify(&POLICIES, "default", "deny", hand_over).unwrap();
+    cluster.api.modify(&NETWORK_POLICIES, "default", "deny", hand_over).unwrap();
 
     cluster.await_event("ReconcileFailed", "default/deny already exists").await;
     assert_eq!(cluster.get(POLICY, OWNER), "namespaces//other/0123");

@@ -1,10 +1,11 @@
 //! Plans that are interrupted at any point and retried converge on the same state.
 
-use crate::harness::{Cluster, DEPLOYMENTS, REPLICASETS};
+use crate::harness::Cluster;
 use crate::workloads::{deployment, is_rolled_out, workloads};
 use orlop_apimachinery::Status;
 use orlop_client::ApiError;
 use orlop_testkit::{Call, MemoryApi, Verb};
+use orlop_types::resources::{DEPLOYMENTS, REPLICA_SETS};
 use proptest::prelude::*;
 use serde_json::json;
 use std::sync::{Arc, Mutex};
@@ -62,7 +63,7 @@ async fn converges(fates: Vec<Fate>, kill_at: Option<usize>) {
                 && cluster.pods().iter().all(|p| p["spec"]["containers"][0]["image"] == "b")
         })
         .await;
-    assert_eq!(cluster.api.peek_all(&REPLICASETS).len(), 2);
+    assert_eq!(cluster.api.peek_all(&REPLICA_SETS).len(), 2);
     cluster.stop().await;
 }
 
@@ -106,7 +107,7 @@ async fn lose_the_response_to_a_creation(mut failed_reads: u32) {
     let attempts = Arc::new(Mutex::new(Vec::new()));
     let noted = attempts.clone();
     cluster.api.intercept(move |call: &Call| {
-        if call.gvr != REPLICASETS || call.verb != Verb::Create {
+        if call.gvr != REPLICA_SETS || call.verb != Verb::Create {
             return Ok(());
         }
         noted.lock().unwrap().push(call.body.clone());
@@ -120,7 +121,7 @@ async fn lose_the_response_to_a_creation(mut failed_reads: u32) {
     let is_stored = Arc::new(Mutex::new(false));
     let (stored, mut is_read) = (is_stored.clone(), false);
     api.intercept(move |call: &Call| match call.verb {
-        _ if call.gvr != REPLICASETS || is_read => Ok(()),
+        _ if call.gvr != REPLICA_SETS || is_read => Ok(()),
         Verb::Get if failed_reads > 0 => {
             failed_reads -= 1;
             Err(reset())
@@ -134,11 +135,11 @@ async fn lose_the_response_to_a_creation(mut failed_reads: u32) {
     api.disconnect();
     tokio::spawn(crate::harness::run_pods(api.clone()));
     set["metadata"]["namespace"] = json!("default");
-    api.put(&REPLICASETS, set).unwrap();
+    api.put(&REPLICA_SETS, set).unwrap();
     *is_stored.lock().unwrap() = true;
 
     cluster.until("the pod is ready", || is_rolled_out(&cluster, "web", 1)).await;
-    assert_eq!(api.peek_all(&REPLICASETS).len(), 1);
+    assert_eq!(api.peek_all(&REPLICA_SETS).len(), 1);
     cluster.stop().await;
 }
 

@@ -8,20 +8,13 @@ use orlop_controller_manager::{
 };
 use orlop_sdk::controller::{Controller, serve};
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::{DEPLOYMENTS, EVENTS, PODS, REPLICA_SETS, REPLICATION_CONTROLLERS};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
-pub(crate) static EVENTS: Gvr = Gvr::new("", "v1", "events");
-pub(crate) static DEPLOYMENTS: Gvr = Gvr::new("apps", "v1", "deployments");
-pub(crate) static REPLICASETS: Gvr = Gvr::new("apps", "v1", "replicasets");
-pub(crate) static BUDGETS: Gvr = Gvr::new("policy", "v1", "poddisruptionbudgets");
-pub(crate) static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles");
-pub(crate) static CONTROLLERS: Gvr = Gvr::new("", "v1", "replicationcontrollers");
 
 type Make = fn(&[u8]) -> Result<Box<dyn Controller>, String>;
 
@@ -176,7 +169,7 @@ impl Cluster {
     /// Waits until `holds` is true, and prints the workloads on timeout.
     pub(crate) async fn until(&self, what: &str, holds: impl FnMut() -> bool) {
         if let Err(error) = orlop_testkit::eventually(what, holds).await {
-            for gvr in [&DEPLOYMENTS, &REPLICASETS, &CONTROLLERS, &PODS, &EVENTS] {
+            for gvr in [&DEPLOYMENTS, &REPLICA_SETS, &REPLICATION_CONTROLLERS, &PODS, &EVENTS] {
                 for object in self.api.peek_all(gvr) {
                     eprintln!("{}", String::from_utf8_lossy(&object.bytes()));
                 }

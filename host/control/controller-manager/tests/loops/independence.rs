@@ -1,6 +1,6 @@
 //! A handler's children fail one at a time, and a failed run leaves its primary not ready.
 
-use crate::harness::{Cluster, ROLES};
+use crate::harness::Cluster;
 use crate::scripted::{Scripted, child, https};
 use orlop_apimachinery::field::{self, Path};
 use orlop_apimachinery::json::text;
@@ -8,6 +8,7 @@ use orlop_apimachinery::{Reason, Status};
 use orlop_controller_manager::Declaration;
 use orlop_queries::DeclaredQueries;
 use orlop_testkit::Verb;
+use orlop_types::resources::CLUSTER_ROLES;
 use serde_json::{Value, json};
 
 const READY: &str = "/status/conditions/0/status";
@@ -158,7 +159,7 @@ async fn access_is_revoked_even_if_a_successor_is_missing() {
     let declaration = Declaration::parse(&section).unwrap().for_handler(DeclaredQueries::default()).unwrap();
     let role = |name| json!({"apiVersion": rbac, "kind": "ClusterRole", "metadata": {"name": name}});
     let cluster = start(&Scripted { declaration, ..Scripted::handler("v1") }, &[role("alice")]).await;
-    let has_alice = || cluster.api.peek(&ROLES, "", "alice").is_some();
+    let has_alice = || cluster.api.peek(&CLUSTER_ROLES, "", "alice").is_some();
     assert!(has_alice());
 
     cluster.script("deployments/a", &[], plan(&[role("bob"), role("bob")]));

@@ -7,11 +7,9 @@ use orlop_apimachinery::Gvr;
 use orlop_builtin_controllers::certificatesigningrequest_approving::Approver;
 use orlop_builtin_controllers::node_ipam::NodeIpam;
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::{CERTIFICATE_SIGNING_REQUESTS, NODES};
 use serde_json::json;
 use std::collections::BTreeSet;
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
 
 /// For `O=system:nodes, CN=system:node:joins`.
 const REQUEST: &str = "\
@@ -78,10 +76,13 @@ async fn a_token_is_for_a_new_node_and_not_for_one_that_exists() {
             "usages": ["digital signature", "client auth"], "username": "system:bootstrap:abcdef",
             "groups": ["system:bootstrappers", "system:authenticated"],
         });
-        cluster.api.put(&REQUESTS, json!({"metadata": {"name": name}, "spec": spec})).unwrap();
+        cluster
+            .api
+            .put(&CERTIFICATE_SIGNING_REQUESTS, json!({"metadata": {"name": name}, "spec": spec}))
+            .unwrap();
     };
     let answer = |name: &str| {
-        let csr = value(cluster.api.peek(&REQUESTS, "", name));
+        let csr = value(cluster.api.peek(&CERTIFICATE_SIGNING_REQUESTS, "", name));
         csr["status"]["conditions"][0]["type"].as_str().unwrap_or_default().to_owned()
     };
     ask("new");
@@ -101,7 +102,7 @@ fn with_serving_request() -> MemoryApi {
         "signerName": "kubernetes.io/kubelet-serving", "request": STANDARD.encode(SERVING_REQUEST),
         "usages": ["digital signature", "server auth"], "username": "system:node:joins", "groups": ["system:nodes"],
     });
-    api.put(&REQUESTS, json!({"metadata": {"name": "serving"}, "spec": spec})).unwrap();
+    api.put(&CERTIFICATE_SIGNING_REQUESTS, json!({"metadata": {"name": "serving"}, "spec": spec})).unwrap();
     api
 }
 
@@ -114,8 +115,10 @@ async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
     }
     let manifest = orlop_builtin_controllers::certificatesigningrequest_approving::MANIFEST;
     let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
-    let is_approved =
-        || value(cluster.api.peek(&REQUESTS, "", "serving"))["status"]["conditions"][0]["type"] == "Approved";
+    let is_approved = || {
+        value(cluster.api.peek(&CERTIFICATE_SIGNING_REQUESTS, "", "serving"))["status"]["conditions"][0]["type"]
+            == "Approved"
+    };
     cluster
         .fast_forward_until("an Event says why it waits", || !cluster.events("NotApproved").is_empty())
         .await;
@@ -143,7 +146,10 @@ async fn a_node_gets_no_serving_certificate_for_an_alias_of_the_api_server() {
                 format!("{:?}", cluster.events("NotApproved")).contains("--tls-san")
             })
             .await;
-        assert!(value(cluster.api.peek(&REQUESTS, "", "serving"))["status"]["conditions"][0].is_null());
+        assert!(
+            value(cluster.api.peek(&CERTIFICATE_SIGNING_REQUESTS, "", "serving"))["status"]["conditions"][0]
+                .is_null()
+        );
         cluster.stop().await;
     }
 }

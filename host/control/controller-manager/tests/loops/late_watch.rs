@@ -1,7 +1,7 @@
 //! A watch that delivers its events late.
 
 use crate::field_managers::FieldManagers;
-use crate::harness::{Cluster, PODS, resources};
+use crate::harness::{Cluster, resources};
 use crate::scripted::{Scripted, child};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use orlop_client::{
     WatchOptions, WatchStream, WriteOptions,
 };
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::PODS;
 use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::watch;

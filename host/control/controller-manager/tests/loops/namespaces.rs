@@ -1,18 +1,15 @@
 //! The default objects of namespaces, and namespace deletion.
 
 use crate::garbage_collection::collector;
-use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, value};
+use crate::harness::{Cluster, plugin, value};
 use crate::workloads::{deployment, workloads};
-use orlop_apimachinery::Gvr;
 use orlop_builtin_controllers::namespace::Namespace;
 use orlop_builtin_controllers::root_ca_certificate_publisher::RootCaPublisher;
 use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
 use orlop_controller_manager::ControllerSpec;
+use orlop_types::resources::{CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, PODS, SERVICE_ACCOUNTS};
 use serde_json::json;
 
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-static ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
-static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
 const CA: &str = "-----BEGIN CERTIFICATE-----\nMA==\n-----END CERTIFICATE-----\n";
 
 fn specs() -> Vec<ControllerSpec> {
@@ -31,11 +28,11 @@ async fn every_namespace_has_the_ca() {
     for name in ["default", "kube-system"] {
         cluster.api.put(&NAMESPACES, json!({"metadata": {"name": name}})).unwrap();
     }
-    let ca = |namespace: &str| value(cluster.api.peek(&CONFIGMAPS, namespace, "kube-root-ca.crt"));
+    let ca = |namespace: &str| value(cluster.api.peek(&CONFIG_MAPS, namespace, "kube-root-ca.crt"));
     let has_ca = |namespace: &str| ca(namespace)["data"]["ca.crt"] == CA;
     cluster.until("both have it", || has_ca("default") && has_ca("kube-system")).await;
     assert!(ca("default")["metadata"]["annotations"]["kubernetes.io/description"].is_string());
-    cluster.api.modify(&CONFIGMAPS, "default", "kube-root-ca.crt", |c| {
+    cluster.api.modify(&CONFIG_MAPS, "default", "kube-root-ca.crt", |c| {
         c["data"] = json!({"ca.crt": "forged", "x": "y"})
     });
     cluster.until("a forged CA is repaired", || ca("default")["data"] == json!({"ca.crt": CA})).await;
@@ -52,8 +49,11 @@ async fn a_namespace_is_emptied_pods_first() {
     let mut web = deployment("web", 3, "a");
     web["metadata"]["namespace"] = json!("shop");
     cluster.api.put(&DEPLOYMENTS, web).unwrap();
-    cluster.api.put(&ACCOUNTS, json!({"metadata": {"namespace": "shop", "name": "default"}})).unwrap();
-    let account = || cluster.api.peek(&ACCOUNTS, "shop", "default").is_some();
+    cluster
+        .api
+        .put(&SERVICE_ACCOUNTS, json!({"metadata": {"namespace": "shop", "name": "default"}}))
+        .unwrap();
+    let account = || cluster.api.peek(&SERVICE_ACCOUNTS, "shop", "default").is_some();
     cluster.until("it has pods and an account", || cluster.pods().len() == 3 && account()).await;
     let held = cluster.pods()[0]["metadata"]["name"].as_str().unwrap().to_owned();
     cluster.api.modify(&PODS, "shop", &held, |p| p["metadata"]["finalizers"] = json!(["example.com/held"]));
@@ -98,8 +98,8 @@ async fn a_namespace_is_emptied_pods_first() {
             cluster.api.peek(&NAMESPACES, "", "shop").is_none()
                 && cluster.pods().is_empty()
                 && cluster.api.peek_all(&DEPLOYMENTS).is_empty()
-                && cluster.api.peek_all(&ACCOUNTS).is_empty()
-                && cluster.api.peek_all(&CONFIGMAPS).is_empty()
+                && cluster.api.peek_all(&SERVICE_ACCOUNTS).is_empty()
+                && cluster.api.peek_all(&CONFIG_MAPS).is_empty()
         })
         .await;
     cluster.stop().await;

@@ -1,15 +1,13 @@
 //! A node that stops reporting and recovers: its conditions, taints and pods.
 
-use crate::harness::{Cluster, PODS, plugin, value};
-use orlop_apimachinery::Gvr;
+use crate::harness::{Cluster, plugin, value};
 use orlop_builtin_controllers::node_lifecycle::NodeLifecycle;
 use orlop_builtin_controllers::pod_garbage_collector::PodGarbageCollector;
 use orlop_builtin_controllers::taint_eviction::TaintEviction;
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::{NODES, PODS};
 use serde_json::{Value, json};
 use std::time::Duration;
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 /// Reports that a node is ready, again and again.
 async fn report(api: MemoryApi, name: &'static str) {

@@ -1,13 +1,14 @@
 //! Inheriting, collecting and adopting children.
 
 use crate::field_managers::edit;
-use crate::harness::{Cluster, DEPLOYMENTS};
+use crate::harness::Cluster;
 use crate::scripted::{FINALIZER, Scripted, child, start};
 use orlop_apimachinery::Status;
 use orlop_apimachinery::json::{list, text};
 use orlop_controller_manager::{ControllerSpec, Declaration};
 use orlop_queries::DeclaredQueries;
 use orlop_testkit::{MemoryApi, Verb};
+use orlop_types::resources::DEPLOYMENTS;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

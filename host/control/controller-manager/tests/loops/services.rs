@@ -1,19 +1,14 @@
 //! Endpoints and EndpointSlices follow Services and pods.
 
-use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, value};
+use crate::harness::{Cluster, plugin, value};
 use crate::workloads::{deployment, is_rolled_out, workloads};
-use orlop_apimachinery::Gvr;
 use orlop_builtin_controllers::endpoints::Endpoints;
 use orlop_builtin_controllers::endpointslice::EndpointSlice;
 use orlop_builtin_controllers::endpointslice_mirroring::EndpointSliceMirroring;
 use orlop_controller_manager::ControllerSpec;
+use orlop_types::resources::{DEPLOYMENTS, ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
-static ENDPOINTS: Gvr = Gvr::new("", "v1", "endpoints");
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 fn specs(config: &str) -> Vec<ControllerSpec> {
     let mut specs = workloads();
@@ -29,7 +24,7 @@ fn service(selector: Value) -> Value {
 }
 
 fn slices(cluster: &Cluster) -> Vec<Value> {
-    cluster.api.peek_all(&SLICES).iter().map(|s| s.to_value()).collect()
+    cluster.api.peek_all(&ENDPOINT_SLICES).iter().map(|s| s.to_value()).collect()
 }
 
 /// Addresses of the slices that are ready.

@@ -1,16 +1,15 @@
 //! Controllers that are stopped during their work, and deleted objects.
 
 use crate::broken::{declared, plans};
-use crate::harness::{Cluster, PODS};
-use orlop_apimachinery::{Gvr, Status};
+use crate::harness::Cluster;
+use orlop_apimachinery::Status;
 use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
 use orlop_controller_manager::Grant;
 use orlop_testkit::{MemoryApi, Verb};
+use orlop_types::resources::{CONFIG_MAPS, PODS};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
 
 pub(crate) fn everything() -> Vec<Grant> {
     let any = || vec!["*".to_owned()];
@@ -38,7 +37,7 @@ async fn an_endless_plan_stops_with_its_controller() {
     let manager = cluster.manager.clone();
     let mut made = 0;
     cluster.api.intercept(move |call| {
-        if call.verb == Verb::Create && call.gvr == CONFIGMAPS {
+        if call.verb == Verb::Create && call.gvr == CONFIG_MAPS {
             made += 1;
             if made == 500 {
                 manager.remove("endless");
@@ -47,7 +46,7 @@ async fn an_endless_plan_stops_with_its_controller() {
         Ok(())
     });
     cluster.api.put(&PODS, json!({"metadata": {"name": "a", "namespace": "d"}})).unwrap();
-    let made = || cluster.api.peek_all(&CONFIGMAPS).len();
+    let made = || cluster.api.peek_all(&CONFIG_MAPS).len();
     cluster.until("it has ended", || made() > 0 && !cluster.manager.status()["endless"].running).await;
     assert!((500..5_000).contains(&made()), "{}", made());
     cluster.stop().await;
@@ -66,7 +65,7 @@ async fn a_slowly_stopping_controller_delays_no_other() {
     {
         let (blind, server) = (blind.clone(), api.clone());
         api.intercept(move |call| {
-            if call.gvr != CONFIGMAPS {
+            if call.gvr != CONFIG_MAPS {
                 return Ok(());
             }
             if call.verb == Verb::Patch {
@@ -78,7 +77,7 @@ async fn a_slowly_stopping_controller_delays_no_other() {
         });
     }
     let cluster = Cluster::over(api, vec![slow], false);
-    cluster.api.put(&CONFIGMAPS, configmap("a")).unwrap();
+    cluster.api.put(&CONFIG_MAPS, configmap("a")).unwrap();
     cluster.until("it has written", || blind.load(Ordering::SeqCst)).await;
     cluster.manager.remove("slow");
     let other = declared(&of("other", "pods"), everything(), |request| Ok(plans(request, &json!({}))));
@@ -114,16 +113,16 @@ async fn a_memo_is_dropped_with_its_object() {
     });
     let cluster = Cluster::over(MemoryApi::new(), vec![hoarder], false);
     let known = || {
-        let object = cluster.api.peek(&CONFIGMAPS, "d", "a")?;
+        let object = cluster.api.peek(&CONFIG_MAPS, "d", "a")?;
         object.label("known").map(str::to_owned)
     };
-    cluster.api.put(&CONFIGMAPS, configmap("a")).unwrap();
+    cluster.api.put(&CONFIG_MAPS, configmap("a")).unwrap();
     cluster.until("it is told", || known().is_some()).await;
     assert_eq!(known().unwrap(), "no");
-    let at = ResourceRef::new(&CONFIGMAPS, "d", "a");
+    let at = ResourceRef::new(&CONFIG_MAPS, "d", "a");
     cluster.api.delete(at, &DeleteOptions::default()).await.unwrap();
     cluster.until("it is seen to go", || cluster.api.peek(&PODS, "d", "gone").is_some()).await;
-    cluster.api.put(&CONFIGMAPS, configmap("a")).unwrap();
+    cluster.api.put(&CONFIG_MAPS, configmap("a")).unwrap();
     cluster.until("another one is told", || known().is_some()).await;
     assert_eq!(known().unwrap(), "no");
     cluster.stop().await;

@@ -1,10 +1,11 @@
 //! Deployments, ReplicaSets and ReplicationControllers.
 
-use crate::harness::{CONTROLLERS, Cluster, DEPLOYMENTS, EVENTS, PODS, REPLICASETS, plugin, value};
+use crate::harness::{Cluster, plugin, value};
 use orlop_builtin_controllers::deployment::Deployment;
 use orlop_builtin_controllers::replicaset::ReplicaSet;
 use orlop_builtin_controllers::replicationcontroller::ReplicationController;
 use orlop_controller_manager::ControllerSpec;
+use orlop_types::resources::{DEPLOYMENTS, EVENTS, PODS, REPLICA_SETS, REPLICATION_CONTROLLERS};
 use serde_json::{Value, json};
 
 pub(crate) fn workloads() -> Vec<ControllerSpec> {
@@ -47,7 +48,7 @@ fn set_image(cluster: &Cluster, name: &str, image: &str) {
 }
 
 fn sets(cluster: &Cluster) -> Vec<Value> {
-    cluster.api.peek_all(&REPLICASETS).iter().map(|o| o.to_value()).collect()
+    cluster.api.peek_all(&REPLICA_SETS).iter().map(|o| o.to_value()).collect()
 }
 
 fn revision(set: &Value) -> &str {
@@ -145,10 +146,10 @@ async fn a_rollout_never_goes_below_nor_above_its_bounds() {
     let watcher = tokio::spawn(async move {
         use futures::StreamExt;
         use orlop_client::ApiClient;
-        let mut stream = api.watch(&REPLICASETS, &Default::default()).await.unwrap();
+        let mut stream = api.watch(&REPLICA_SETS, &Default::default()).await.unwrap();
         let (mut limit, mut least) = (0, i64::MAX);
         while let Some(Ok(_)) = stream.next().await {
-            let sets: Vec<Value> = api.peek_all(&REPLICASETS).iter().map(|o| o.to_value()).collect();
+            let sets: Vec<Value> = api.peek_all(&REPLICA_SETS).iter().map(|o| o.to_value()).collect();
             let total: i64 = sets.iter().map(|s| s["spec"]["replicas"].as_i64().unwrap_or(0)).sum();
             limit = limit.max(total);
             least = least.min(total);
@@ -253,8 +254,10 @@ async fn a_set_adopts_releases_and_reports_what_it_cannot_create() {
     let rc = json!({"metadata": {"name": "rc", "namespace": "default"},
         "spec": {"replicas": 2, "selector": {"app": "rc"},
                  "template": {"metadata": {"labels": {"app": "rc"}}, "spec": {"containers": []}}}});
-    cluster.api.put(&CONTROLLERS, rc).unwrap();
-    let status = |cluster: &Cluster| value(cluster.api.peek(&CONTROLLERS, "default", "rc"))["status"].clone();
+    cluster.api.put(&REPLICATION_CONTROLLERS, rc).unwrap();
+    let status = |cluster: &Cluster| {
+        value(cluster.api.peek(&REPLICATION_CONTROLLERS, "default", "rc"))["status"].clone()
+    };
     cluster
         .until("it has 2 pods, one adopted", || {
             status(&cluster)["readyReplicas"] == 2 && cluster.pods().len() == 2
@@ -279,7 +282,7 @@ async fn a_set_adopts_releases_and_reports_what_it_cannot_create() {
         }
         _ => Ok(()),
     });
-    cluster.api.modify(&CONTROLLERS, "default", "rc", |p| p["spec"]["replicas"] = json!(4));
+    cluster.api.modify(&REPLICATION_CONTROLLERS, "default", "rc", |p| p["spec"]["replicas"] = json!(4));
     cluster
         .until("the failure is reported", || {
             let s = status(&cluster);

@@ -2,17 +2,17 @@
 //!
 //! A forced apply takes only the fields whose values it changes. It shares the others, and could never remove them.
 
-use orlop_apimachinery::json::{list, text};
-use orlop_retention::managed_fields;
+use crate::desired::lists::ManagedEntry;
 use serde_json::Value;
 
 /// Returns `managedFields` in which `manager` shares no field.
-pub(super) fn take(object: &Value, manager: &str) -> Vec<Value> {
-    let own = managed_fields(object, manager);
-    let mut entries = list(&object["metadata"]["managedFields"]).to_vec();
+pub(super) fn take(mut entries: Vec<ManagedEntry>, manager: &str) -> Vec<ManagedEntry> {
+    let own = entries.iter().find(|entry| entry.manager == manager && entry.subresource.is_empty());
+    let own = own.map_or(Value::Null, |entry| entry.fields.clone());
+
     entries.retain_mut(|entry| {
-        let is_former = entry["manager"] != manager && text(&entry["subresource"]).is_empty();
-        !is_former || entry.get_mut("fieldsV1").is_none_or(|fields| subtract(fields, own))
+        let is_former = entry.manager != manager && entry.subresource.is_empty();
+        !is_former || subtract(&mut entry.fields, &own)
     });
     entries
 }
