@@ -8,8 +8,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use http::Method;
 use orlop_client::https::HttpsClient;
 use orlop_keys::wire::{Change, Listing, PATH, State, names};
+use orlop_kubeconfig::document::{Document, User};
 use orlop_pki::{ID_LENGTH, Key, Kind, Revoked, describe};
-use serde_json::Value;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -220,13 +220,15 @@ fn find_certificate(what: &str) -> Result<Revoked> {
         return Ok(Revoked { id: what.to_ascii_lowercase(), subject: String::new(), until });
     }
     let text = read(path)?;
-    let config: Value = orlop_yaml::from_str(&text).unwrap_or_default();
-    let users = config["users"].as_array().into_iter().flatten().map(|it| &it["user"]);
-    let certificate = |user: &Value| match user["client-certificate"].as_str() {
+
+    // The file can also be a certificate.
+    let config: Document = orlop_yaml::from_str(&text).unwrap_or_default();
+    let users = config.users.iter().map(|entry| &entry.user);
+    let certificate = |user: &User| match &user.client_certificate {
         Some(file) => read(&path.parent()?.join(file)).ok(),
         None => {
             let data =
-                base64::engine::general_purpose::STANDARD.decode(user["client-certificate-data"].as_str()?);
+                base64::engine::general_purpose::STANDARD.decode(user.client_certificate_data.as_ref()?);
             String::from_utf8(data.ok()?).ok()
         }
     };

@@ -3,6 +3,8 @@
 use super::server_kind::require_orlop;
 use super::{ApiAccess, Effect, block_on};
 use anyhow::{Context, Result, bail, ensure};
+use http::Method;
+use orlop_client::ApiError;
 use orlop_responses::sessions::LoginCode;
 use serde_json::json;
 use std::time::Duration;
@@ -46,23 +48,24 @@ async fn login(args: &DashboardArgs) -> Result<(String, LoginCode)> {
     config.read_timeout = Some(Duration::from_secs(70));
     let server = config.cluster_url.to_string();
     let body = json!({"seconds": args.duration.as_secs()}).to_string();
-    let request = http::Request::post("/dashboard/api/login").body(body.into_bytes())?;
 
-    let cluster = orlop_kubeconfig::connect(config)?;
-    match cluster.request(request).await {
-        Ok(login) => Ok((server, login)),
-        Err(kube::Error::Api(status))
+    let client = orlop_kubeconfig::client_for(config)?;
+    match client.raw(Method::POST, "/dashboard/api/login", body.into()).await {
+        Ok(login) => {
+            Ok((server, serde_json::from_slice(&login).context("invalid response from the API server")?))
+        }
+        Err(ApiError::Status(status))
             if status.code == 404 || status.message.contains("/dashboard/api/login") =>
         {
-            require_orlop(&orlop_kubeconfig::api_client(&cluster), "the dashboard").await?;
+            require_orlop(&client, "the dashboard").await?;
             bail!(
                 "{server} has no dashboard: it runs with `--disable dashboard`, or is older than this binary"
             )
         }
-        Err(kube::Error::Api(status)) if status.code == 401 => {
+        Err(ApiError::Status(status)) if status.code == 401 => {
             bail!("{server} rejected the kubeconfig's credentials")
         }
-        Err(kube::Error::Api(status)) => bail!("{server} rejected the login request: {}", status.message),
+        Err(ApiError::Status(status)) => bail!("{server} rejected the login request: {}", status.message),
         Err(error) => Err(error).with_context(|| format!("cannot reach {server}")),
     }
 }

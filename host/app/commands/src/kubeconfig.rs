@@ -4,8 +4,10 @@ use super::{Directories, terminal};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::unistd::{self, User};
 use orlop_kubeconfig::dev_cluster::HINT;
+use orlop_kubeconfig::document::Document;
 use orlop_kubeconfig::{ClusterFlags, Source, check_name, dev_cluster, merged};
 use orlop_roles::directories::{DEV_KUBECONFIG, is_dev_cluster};
+use serde::Deserialize;
 use serde_json::Value;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -103,7 +105,7 @@ impl Destination {
             format!("{} was not changed; repair it, or choose another file with --output", to.display())
         })?;
         if !self.overwrite {
-            self.check_name(&to, admin)?;
+            self.check_name(&to, &Document::deserialize(admin)?)?;
         }
 
         replace(&to, &text).with_context(|| format!("cannot write {}", to.display()))?;
@@ -112,16 +114,16 @@ impl Destination {
     }
 
     /// A new entry also hides one of the same name in a later file of `$KUBECONFIG`.
-    fn check_name(&self, to: &Path, admin: &Value) -> Result<()> {
+    fn check_name(&self, to: &Path, admin: &Document) -> Result<()> {
         let of_user = ClusterFlags::default().kubeconfigs();
         let is_merged = self.output.is_none() && of_user.source() == Source::Variable;
 
         for file in
             of_user.files().into_iter().filter(|_| is_merged).chain([to]).filter(|file| file.is_file())
         {
-            let old = orlop_yaml::from_slice(&fs::read(file)?)
+            let old: Option<Document> = orlop_yaml::from_slice(&fs::read(file)?)
                 .with_context(|| format!("cannot read {}", file.display()))?;
-            if let Err(error) = check_name(&old, admin, &self.name) {
+            if let Err(error) = check_name(&old.unwrap_or_default(), admin, &self.name) {
                 bail!(
                     "nothing was changed, because in {} {error}; choose another --name, or replace it with --overwrite",
                     file.display()

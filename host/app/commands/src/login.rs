@@ -3,7 +3,9 @@
 use super::kubeconfig::Destination;
 use super::{block_on, prompt};
 use anyhow::{Context, Result};
+use orlop_kubeconfig::document::Document;
 use orlop_supervisor::client::{Remote, Trusting};
+use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -53,21 +55,19 @@ pub(crate) fn run(args: &LoginArgs) -> Result<()> {
             let user = args.user.clone().map_or_else(|| prompt::line("Name"), Ok)?;
             supervisor.by_password(&user, &prompt::secret("Password")?, &prompt::line("Code")?).await?
         };
-        let issued: serde_json::Value = orlop_yaml::from_str(&kubeconfig)
-            .ok()
-            .context("the supervisor returned an invalid kubeconfig")?;
-        // Copy only known fields, because a kubeconfig can also specify commands for kubectl to run.
-        let (cluster, user) = (&issued["clusters"][0]["cluster"], &issued["users"][0]["user"]);
-        let only = |of: &serde_json::Value, keys: [&str; 2]| -> Result<serde_json::Value> {
-            keys.iter()
-                .map(|key| {
-                    Ok((*key, of[key].as_str().context("the supervisor returned an invalid kubeconfig")?))
-                })
-                .collect()
-        };
-        args.to.add(&serde_json::json!({
-            "clusters": [{"cluster": only(cluster, ["server", "certificate-authority-data"])?}],
-            "users": [{"user": only(user, ["client-certificate-data", "client-key-data"])?}],
-        }))
+        args.to.add(&known_fields(&kubeconfig).context("the supervisor returned an invalid kubeconfig")?)
     })
+}
+
+/// Copies only the address and the certificates, because a kubeconfig can also specify commands for kubectl to run. A
+/// parser's error is not returned, because it could quote the key.
+fn known_fields(kubeconfig: &str) -> Option<Value> {
+    let issued: Document = orlop_yaml::from_str(kubeconfig).ok()?;
+    let cluster = issued.clusters.into_iter().next()?.cluster;
+    let user = issued.users.into_iter().next()?.user;
+
+    let cluster =
+        json!({"server": cluster.server?, "certificate-authority-data": cluster.certificate_authority_data?});
+    let user = json!({"client-certificate-data": user.client_certificate_data?, "client-key-data": user.client_key_data?});
+    Some(json!({"clusters": [{"cluster": cluster}], "users": [{"user": user}]}))
 }

@@ -38,7 +38,7 @@ use orlop_kubeconfig::ClusterFlags;
 use orlop_plugin::Kind;
 pub(super) use orlop_plugin_admin::Verdict;
 pub(super) use orlop_plugin_admin::spec::config as parse_config;
-use orlop_plugin_admin::{api, format_error};
+use orlop_plugin_admin::{format_error, lookup};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -464,7 +464,8 @@ impl PluginCommand {
 /// Runs one command.
 pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
     if let Some((name, flags)) = command.plugin_name()
-        && let Err(error) = block_on(async { api::resolve_name(&connection::open(flags).await?, name).await })
+        && let Err(error) =
+            block_on(async { lookup::resolve_name(&connection::open(flags).await?, name).await })
     {
         return exit_code(Err(error));
     }

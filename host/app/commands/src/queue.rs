@@ -17,12 +17,12 @@ mod usage;
 use super::server_kind::require_orlop;
 use super::{ApiAccess, Effect, block_on, terminal};
 use anyhow::Result;
-use orlop_client::check_name;
+use orlop_client::{HttpsClient, check_name};
 use orlop_dashboard::queues::Job;
 use orlop_kubeconfig::Kubeconfigs;
 use orlop_queue_admin::control::Change;
 use orlop_queue_admin::reference::Ambiguous;
-use orlop_queue_admin::{Api, Submitter, job_files};
+use orlop_queue_admin::{Submitter, job_files};
 use std::io::Write;
 use std::path::Path;
 pub(crate) use submit::arguments::separate as separate_arguments;
@@ -73,7 +73,7 @@ struct Scope {
 }
 
 impl Scope {
-    async fn connect(&self, effect: Effect) -> Result<(Api, String)> {
+    async fn connect(&self, effect: Effect) -> Result<(HttpsClient, String)> {
         let kubeconfigs = self.api.kubeconfigs(effect).await?;
         let namespace = match &self.namespace {
             Some(namespace) => namespace.clone(),
@@ -81,18 +81,18 @@ impl Scope {
         };
         check_name("namespace", &namespace)?;
 
-        let api = connect(&kubeconfigs).await?;
-        job_files::remove_ended(&api, &namespace, None).await;
-        Ok((api, namespace))
+        let client = connect(&kubeconfigs).await?;
+        job_files::remove_ended(&client, &namespace, None).await;
+        Ok((client, namespace))
     }
 
     /// Connects as the submitter of a job that inherits this process's environment.
     async fn submitter(&self) -> Result<Submitter> {
-        let (api, namespace) = self.connect(Effect::Change).await?;
+        let (client, namespace) = self.connect(Effect::Change).await?;
         let kubeconfigs = self.api.kubeconfigs(Effect::Change).await?;
 
         Ok(Submitter {
-            api,
+            client,
             kube: kubeconfigs.kube_client().await?,
             namespace,
             kubeconfigs: kubeconfigs.files().into_iter().map(Path::to_owned).collect(),
@@ -104,10 +104,10 @@ impl Scope {
     }
 }
 
-async fn connect(kubeconfigs: &Kubeconfigs) -> Result<Api> {
+async fn connect(kubeconfigs: &Kubeconfigs) -> Result<HttpsClient> {
     let client = kubeconfigs.https_client().await?;
     require_orlop(&client, "the batch queue").await?;
-    Ok(Api::new(client))
+    Ok(client)
 }
 
 pub(crate) fn run(command: &QueueCommand) -> Result<()> {

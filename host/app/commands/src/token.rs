@@ -1,18 +1,15 @@
 //! `orlop token`: manages the tokens with which hosts join the cluster.
 
 use super::{ApiAccess, Effect, Output};
-use anyhow::{Context, Result, bail};
-use bytes::Bytes;
+use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, DeleteOptions, ListOptions, ResourceRef, WriteOptions};
+use orlop_client::{Api, ListOptions};
 use orlop_join::token::{JoinToken, NAMESPACE, Role, SECRET_PREFIX, from_secret};
 use orlop_join::trust;
 use orlop_roles::flags::duration::duration;
+use orlop_types::core::v1::Secret;
 use serde_json::json;
 use std::time::Duration;
-
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TokenCommand {
@@ -57,19 +54,20 @@ pub(crate) fn run(command: TokenCommand) -> Result<()> {
             let token = JoinToken::new(&ca).context("the cluster's CA is invalid")?;
             let role = if master { Role::Master } else { Role::Worker };
             let secret = token.secret(role, ttl, &description, jiff::Timestamp::now());
-            let at = ResourceRef::new(&SECRETS, NAMESPACE, "");
-            client.create(at, Bytes::from(json!(secret).to_string()), &WriteOptions::default()).await?;
+            Api::<Secret>::namespaced(&client, NAMESPACE).create(&secret).await?;
             println!("{token}");
             Ok(())
         }),
         TokenCommand::List { output, api } => api.run(Effect::Read, async |client| {
-            let options = ListOptions {
-                namespace: NAMESPACE.to_owned(),
-                field_selector: "type=bootstrap.kubernetes.io/token".to_owned(),
-                ..ListOptions::default()
-            };
-            let secrets = client.list(&SECRETS, &options).await?.items;
-            let tokens: Vec<_> = secrets.iter().filter_map(|secret| from_secret(&orlop_types::Decode::decode(secret).ok()?)).collect();
+            let options = ListOptions::fields("type=bootstrap.kubernetes.io/token");
+            let mut tokens = Vec::new();
+            for secret in Api::<Secret>::namespaced(&client, NAMESPACE).list_each(&options).await? {
+                match secret {
+                    Ok(secret) => tokens.extend(from_secret(&secret)),
+                    // The cause could quote the token.
+                    Err(error) => eprintln!("warning: {error}"),
+                }
+            }
             let role = |role: Role| if role == Role::Master { "master" } else { "worker" };
 
             let items = tokens.iter().map(|token| {
@@ -86,13 +84,9 @@ pub(crate) fn run(command: TokenCommand) -> Result<()> {
         TokenCommand::Delete { id, api } => api.run(Effect::Change, async |client| {
             let id = id.split('.').next().unwrap_or_default();
             let name = format!("{SECRET_PREFIX}{id}");
-            match client.delete(ResourceRef::new(&SECRETS, NAMESPACE, &name), &DeleteOptions::default()).await
-            {
-                Err(error) if error.is_not_found() => {
-                    bail!("there is no token `{id}`; see `orlop token list`")
-                }
-                other => Ok(other?),
-            }
+            let existed = Api::<Secret>::namespaced(&client, NAMESPACE).delete(&name).await?;
+            ensure!(existed, "there is no token `{id}`; see `orlop token list`");
+            Ok(())
         }),
     }
 }

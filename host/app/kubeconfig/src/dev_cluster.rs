@@ -1,5 +1,6 @@
 //! Recognizes the kubeconfig of a development cluster.
 
+use crate::document;
 use kube::config::Cluster;
 use serde_json::{Value, json};
 use std::iter::successors;
@@ -26,15 +27,15 @@ pub fn is_marked(cluster: &Cluster) -> bool {
 }
 
 /// Whether something listens on the cluster's port on this host.
-pub(crate) fn is_running(cluster: &Value) -> bool {
-    let address = cluster["server"].as_str().and_then(|url| url.strip_prefix("https://")?.parse().ok());
+pub(crate) fn is_running(cluster: &document::Cluster) -> bool {
+    let address = cluster.server.as_ref().and_then(|url| url.strip_prefix("https://")?.parse().ok());
     address.is_some_and(|it: std::net::SocketAddr| {
         it.ip().is_loopback() && std::net::TcpStream::connect(it).is_ok()
     })
 }
 
-pub(crate) fn is_marked_value(cluster: &Value) -> bool {
-    cluster["extensions"].as_array().into_iter().flatten().any(|extension| extension["name"] == EXTENSION)
+pub(crate) fn has_mark(cluster: &document::Cluster) -> bool {
+    cluster.extensions.iter().any(|extension| extension.name == EXTENSION)
 }
 
 /// Returns the data directory of an `admin.kubeconfig`, or of a symbolic link to one.

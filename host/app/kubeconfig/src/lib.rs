@@ -1,12 +1,16 @@
 //! Turns a kubeconfig into an API client, in the same way for every command.
 //!
-//! kube-rs loads the kubeconfig, connects and authenticates, so all commands support the same credentials: client
-//! certificates, tokens, token files and `exec` plugins. Commands that call the host's libraries get an [`HttpsClient`]
-//! that sends its requests through that same client.
+//! [`ClusterFlags`] choose the [`Kubeconfigs`]. kube-rs loads them, connects and authenticates, so all commands support
+//! the same credentials: client certificates, tokens, token files and `exec` plugins. It is only the transport of the
+//! [`HttpsClient`] through which commands make their requests. They use it directly only to run a command in a pod, and
+//! to read the headers of a response.
+//!
+//! [`merged`] adds a cluster to a user's file, and [`document`] reads single fields of one.
 #![forbid(unsafe_code)]
 
 mod context;
 pub mod dev_cluster;
+pub mod document;
 mod flags;
 mod long_running;
 mod merge;
@@ -140,12 +144,17 @@ impl Kubeconfigs {
         Ok(config)
     }
 
-    /// Creates a client without a read timeout, which can stream.
+    /// Creates a client that can run a command in a pod. It has no read timeout.
     pub async fn kube_client(&self) -> Result<kube::Client> {
         connect(self.config().await?)
     }
 
-    /// Creates a client for the host's libraries.
+    /// Creates a client without timeouts, for commands that upload modules or follow a log.
+    pub async fn streaming_client(&self) -> Result<HttpsClient> {
+        client_for(self.config().await?)
+    }
+
+    /// Creates a client whose requests fail if the server is silent for a while.
     pub async fn https_client(&self) -> Result<HttpsClient> {
         let mut config = self.config().await?;
         config.read_timeout = Some(READ_TIMEOUT);
@@ -156,7 +165,7 @@ impl Kubeconfigs {
 }
 
 /// Creates a client. This runs the kubeconfig's `exec` plugin, if it has one.
-pub fn connect(mut config: kube::Config) -> Result<kube::Client> {
+fn connect(mut config: kube::Config) -> Result<kube::Client> {
     // kube-rs would put the final newline of a token file into the header.
     let user = &mut config.auth_info;
     if let Some(Ok(token)) = user.token_file.as_ref().map(std::fs::read_to_string)
@@ -186,10 +195,10 @@ fn redact(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// Creates a client for the host's libraries on an existing connection.
-pub fn api_client(client: &kube::Client) -> HttpsClient {
-    let transport = KubeTransport { server: "request failed".to_owned(), client: client.clone() };
-    HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, READ_TIMEOUT)
+/// Creates a client with the timeouts of `config`. Its errors do not name the server.
+pub fn client_for(config: kube::Config) -> Result<HttpsClient> {
+    let transport = KubeTransport { prefix: String::new(), client: connect(config)? };
+    Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, Duration::MAX))
 }
 
 pub fn current_cluster(kubeconfig: &Kubeconfig) -> Option<&kube::config::Cluster> {
@@ -206,13 +215,14 @@ fn describe(files: &[impl AsRef<Path>]) -> String {
 /// Sends the requests of an [`HttpsClient`] through kube-rs.
 #[derive(Clone)]
 struct KubeTransport {
-    server: String,
+    /// Starts the message of each error.
+    prefix: String,
     client: kube::Client,
 }
 
 impl std::fmt::Debug for KubeTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KubeTransport").field("server", &self.server).finish_non_exhaustive()
+        f.debug_struct("KubeTransport").field("prefix", &self.prefix).finish_non_exhaustive()
     }
 }
 
@@ -220,15 +230,15 @@ impl KubeTransport {
     fn new(mut config: kube::Config) -> Result<Self> {
         // HttpsClient retries by itself, and knows which requests are safe to repeat.
         config.default_retry = false;
-        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-        Ok(Self { server, client: connect(config)? })
+        let prefix = format!("{}: ", config.cluster_url.to_string().trim_end_matches('/'));
+        Ok(Self { prefix, client: connect(config)? })
     }
 
     fn classify(&self, error: &kube::Error) -> TransportError {
         let first: &(dyn std::error::Error + 'static) = error;
         let chain = || std::iter::successors(Some(first), |error| error.source());
         // The outer errors only name the layers of the client.
-        let message = format!("{}: {}", self.server, redact(chain().last().unwrap_or(first)));
+        let message = format!("{}{}", self.prefix, redact(chain().last().unwrap_or(first)));
         let is_unsent = chain()
             .any(|error| error.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect));
         if is_unsent { TransportError::NotSent(message) } else { TransportError::Interrupted(message) }

@@ -1,6 +1,7 @@
 //! Adds a cluster to a kubeconfig.
 
 use crate::dev_cluster;
+use crate::document::{Cluster, Document};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
@@ -13,28 +14,28 @@ pub struct NameInUse {
 }
 
 /// Checks that the entries called `name` in `old`, if there are any, belong only to the first cluster of `admin`.
-pub fn check_name(old: &Value, admin: &Value, name: &str) -> Result<(), NameInUse> {
-    let entries = |list: &str| old[list].as_array().into_iter().flatten();
+pub fn check_name(old: &Document, admin: &Document, name: &str) -> Result<(), NameInUse> {
     let is_ours = |cluster_name: &Value| {
-        let found = entries("clusters").find(|entry| entry["name"] == *cluster_name);
-        found.is_some_and(|entry| is_same_cluster(&entry["cluster"], &admin["clusters"][0]["cluster"]))
+        let found = old.clusters.iter().find(|entry| entry.name == *cluster_name);
+        found
+            .zip(admin.clusters.first())
+            .is_some_and(|(old, new)| is_same_cluster(&old.cluster, &new.cluster))
     };
-    let exists = |list| entries(list).any(|entry| entry["name"] == name);
     let in_use = |entry| Err(NameInUse { entry, name: name.to_owned() });
 
     let has_our_cluster = is_ours(&name.into());
-    if exists("clusters") && !has_our_cluster {
+    if old.clusters.iter().any(|entry| entry.name == name) && !has_our_cluster {
         return in_use("cluster");
     }
-    if exists("users") && !has_our_cluster {
+    if old.users.iter().any(|entry| entry.name == name) && !has_our_cluster {
         return in_use("user");
     }
 
-    for context in entries("contexts").filter(|entry| !is_ours(&entry["context"]["cluster"])) {
-        if context["name"] == name {
+    for entry in old.contexts.iter().filter(|entry| !is_ours(&entry.context.cluster)) {
+        if entry.name == name {
             return in_use("context");
         }
-        if context["context"]["user"] == name {
+        if entry.context.user == name {
             return in_use("user");
         }
     }
@@ -43,16 +44,21 @@ pub fn check_name(old: &Value, admin: &Value, name: &str) -> Result<(), NameInUs
 
 /// A cluster keeps its address when its CA is replaced, and its CA when it moves. A stopped development cluster is
 /// disposable.
-fn is_same_cluster(old: &Value, new: &Value) -> bool {
-    let agrees = |field: &str| old[field].is_string() && old[field] == new[field];
-    match (dev_cluster::is_marked_value(old), dev_cluster::is_marked_value(new)) {
-        (true, true) => agrees("server") || !dev_cluster::is_running(old),
-        (false, false) => agrees("certificate-authority-data") || agrees("server"),
-        _ => agrees("certificate-authority-data"),
+fn is_same_cluster(old: &Cluster, new: &Cluster) -> bool {
+    let has_same_server = old.server.is_some() && old.server == new.server;
+    let has_same_ca = old.certificate_authority_data.is_some()
+        && old.certificate_authority_data == new.certificate_authority_data;
+
+    match (dev_cluster::has_mark(old), dev_cluster::has_mark(new)) {
+        (true, true) => has_same_server || !dev_cluster::is_running(old),
+        (false, false) => has_same_ca || has_same_server,
+        _ => has_same_ca,
     }
 }
 
 /// Returns the kubeconfig `old` with the first cluster and user of `admin` as its current context `name`.
+///
+/// It edits JSON, because the file must keep the fields of other tools.
 pub fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
     let mut config = orlop_yaml::from_slice::<Option<Value>>(old)?
         .unwrap_or_else(|| json!({ "apiVersion": "v1", "kind": "Config" }));
@@ -88,6 +94,7 @@ mod tests {
     fn entries_of_another_cluster_are_not_replaced() {
         let admin =
             json!({"clusters": [{"cluster": {"server": "ours", "certificate-authority-data": "ca"}}]});
+        let admin = serde_json::from_value(admin).unwrap();
         let conflict = |old: &str| {
             check_name(&orlop_yaml::from_str(old).unwrap(), &admin, "dev").err().map(|error| error.entry)
         };

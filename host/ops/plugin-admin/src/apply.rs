@@ -1,29 +1,26 @@
 //! Writes a Plugin object and what it refers to, and waits for the result.
 
-use crate::api::{condition, field, get, items, namespaces, until};
 use crate::audit_settings::AuditChange;
 use crate::cluster::{self, RECHECK_TIMEOUT, TIMEOUT, Written, object_name, wait, write};
 use crate::delegation::BindOptions;
 use crate::dry_run::{self, Objects};
 use crate::endpoints::EndpointFlags;
+use crate::lookup::get;
 use crate::rbac::{self, Revisions};
 use crate::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, signature};
+use crate::waiting::until;
 use crate::{
     Environment, Progress, Session, Verdict, attached, kinds, permissions, profiles, registry, replacement,
     upload,
 };
 use anyhow::{Result, bail, ensure};
-use kube::api::DynamicObject;
 use orlop_plugin::{Inspection, Kind};
+use orlop_plugin_api::{ConditionReason, ConditionType, Plugin, StoredSpec};
 use orlop_plugin_set::declarations::Served;
-use orlop_plugin_set::object::{
-    CHUNK_MISSING, FORBIDDEN, FinalizerPolicy, INVALID_DECLARATION, ROLLOUT_IMPOSSIBLE, STRANDED_FINALIZERS,
-};
+use orlop_plugin_set::object::FinalizerPolicy;
 use orlop_plugin_set::program;
-use orlop_plugin_set::trial::{TRIAL_FAILED, TRIAL_INCOMPLETE};
 use orlop_plugin_tools::host::HOST;
 use orlop_plugin_tools::languages::check_disclosure;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -167,23 +164,22 @@ pub async fn install(
         return Ok(Verdict::Failure);
     }
 
-    let client = session.client.clone();
-    let current = session.plugins.get_opt(&name).await?;
-    if attached::is_attached(&client).await? {
+    let client = &session.client;
+    let current = session.plugins().get_opt(&name).await?;
+    if attached::is_attached(client).await? {
         located.fit_kubernetes(wasm)?;
     }
 
     let confined = match &settings.confinement {
-        Confinement::Keep => current.as_ref().and_then(namespaces),
+        Confinement::Keep => current.as_ref().and_then(permissions::namespaces),
         Confinement::Remove => None,
         Confinement::Set(all) => Some(all.iter().map(String::as_str).collect()),
     };
     if options.grant {
-        let has_audit =
-            settings.audit.enables(current.as_ref().is_some_and(|it| it.data["spec"]["audit"].is_object()));
-        let manifest = kinds::resolve(&session.api_client, &found.manifest).await?;
+        let has_audit = settings.audit.enables(current.as_ref().is_some_and(|it| it.spec.audit.is_some()));
+        let manifest = kinds::resolve(&session.client, &found.manifest).await?;
         let needs = orlop_plugin_set::audit::needs(&manifest, has_audit);
-        let granted = current.as_ref().and_then(|it| permissions::rules(it, "/spec/grants").ok());
+        let granted = current.as_ref().and_then(|it| permissions::granted(it).ok());
         let granted = granted.unwrap_or_default();
         options.roles.note_omission(&needs, &granted, progress);
         settings.narrowed_grants = options.roles.narrow(&granted);
@@ -191,11 +187,11 @@ pub async fn install(
             permissions::requested(session, options.roles.select(needs)?, confined.as_deref()).await?;
     }
 
-    let uploaded = upload::upload(client.clone(), &located.chunks).await?;
+    let uploaded = upload::upload(client, &located.chunks).await?;
     if uploaded > 0 {
         progress.result(&format!("uploaded {uploaded} of the module's {} chunks", located.chunks.len()));
     }
-    let has_new_interpreter = upload::interpreter(&client, &located).await?;
+    let has_new_interpreter = upload::interpreter(client, &located).await?;
     if has_new_interpreter {
         progress.result("uploaded the interpreter");
     }
@@ -203,13 +199,13 @@ pub async fn install(
     let Written { generation, is_change, kept_config } =
         write(session, &name, found, &located, &settings).await?;
     if let Some(current) = &current {
-        note_replacement(progress, &name, &current.data["spec"], &located, found.manifest.kind);
+        note_replacement(progress, &name, &current.spec, &located, found.manifest.kind);
     }
     let has_new_roles = rbac::write_or_note(session, &name, Revisions::Applied(&found.manifest)).await;
     // Until now nothing referred to the chunks, so a very slow upload may have lost its first ones.
-    upload::upload(client.clone(), &located.chunks).await?;
+    upload::upload(client, &located.chunks).await?;
     if has_new_interpreter {
-        upload::interpreter(&client, &located).await?;
+        upload::interpreter(client, &located).await?;
     }
 
     let granted: BTreeSet<_> = settings.grants.iter().map(permissions::format_rule).collect();
@@ -224,19 +220,18 @@ pub async fn install(
         .await?;
     }
     if !is_change && options.skip_trial {
-        until(&session.plugins, &name, TIMEOUT, |plugin| !is_refused_by_trial(plugin)).await?;
+        until(session.plugins(), &name, TIMEOUT, |plugin| !is_refused_by_trial(plugin)).await?;
     }
     if has_new_roles {
         rbac::wait_until_noticed(session, &name, generation, options.timeout).await?;
     }
 
     let wanted = found.digest.to_string();
-    let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
+    let is_expected = |plugin: &Plugin| plugin.status.active_digest == wanted;
     let verdict = wait(session, &name, generation, options.timeout, is_expected).await?;
     if matches!(verdict, Verdict::Failure)
         && options.shadow
-        && condition(&get(session, &name).await?, "Ready")
-            .is_some_and(|it| it["reason"] == ROLLOUT_IMPOSSIBLE)
+        && has_reason(&get(session, &name).await?, &[ConditionReason::RolloutImpossible])
     {
         progress.note("--shadow is a rollout too; apply the module without it");
     }
@@ -248,16 +243,14 @@ pub async fn install(
     }
     if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Planner && !options.shadow {
         // The message says which planner is in use.
-        progress.result(&format!(
-            "status: {}",
-            progress.printable(&field(&get(session, &name).await?, "/status/message"))
-        ));
+        progress
+            .result(&format!("status: {}", progress.printable(&get(session, &name).await?.status.message)));
     }
     if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Scheduler {
         let known =
-            until(&session.plugins, &name, RECHECK_TIMEOUT, |p| p.data["status"]["profiles"].is_array())
+            until(session.plugins(), &name, RECHECK_TIMEOUT, |plugin| plugin.status.profiles.is_some())
                 .await?;
-        if known.is_some_and(|plugin| items(&plugin, "/status/profiles").is_empty()) {
+        if known.and_then(|plugin| plugin.status.profiles).is_some_and(|profiles| profiles.is_empty()) {
             if options.enables {
                 return profiles::enable(session, &name, None, None, None).await;
             }
@@ -267,28 +260,30 @@ pub async fn install(
     Ok(verdict)
 }
 
-fn is_refused_by_trial(plugin: &DynamicObject) -> bool {
-    condition(plugin, "Ready")
-        .is_some_and(|ready| ready["reason"] == TRIAL_FAILED || ready["reason"] == TRIAL_INCOMPLETE)
+/// Whether the condition `Ready` has one of these reasons.
+fn has_reason(plugin: &Plugin, reasons: &[ConditionReason]) -> bool {
+    plugin.status.find(&ConditionType::Ready).is_some_and(|ready| reasons.contains(&ready.reason))
+}
+
+fn is_refused_by_trial(plugin: &Plugin) -> bool {
+    has_reason(plugin, &[ConditionReason::TrialFailed, ConditionReason::TrialIncomplete])
 }
 
 /// Files with the same stem get the same object, so an apply can replace an unrelated plugin.
 fn note_replacement(
     progress: &dyn Progress,
     name: &str,
-    previous: &Value,
+    previous: &StoredSpec,
     located: &ResolvedSource,
     kind: Kind,
 ) {
-    let code = |source: &Value| {
-        source["program"]["main"]
-            .as_str()
-            .map_or_else(|| "a compiled module".to_owned(), |text| progress.printable(text))
+    let code = |main: Option<&str>| {
+        main.map_or_else(|| "a compiled module".to_owned(), |text| progress.printable(text))
     };
-    let old_code = code(&previous["source"]);
-    let new_code = code(&located.source);
+    let old_code = code(previous.source.program.as_ref().map(|program| program.main.as_str()));
+    let new_code = code(located.source.program.as_ref().map(|program| program.main.as_str()));
     let old_kind =
-        previous["kind"].as_str().map_or_else(|| kind.to_string(), |text| progress.printable(text));
+        if previous.kind.is_empty() { kind.to_string() } else { progress.printable(&previous.kind) };
 
     if old_code != new_code || old_kind != kind.as_str() {
         progress.note(&format!(
@@ -300,9 +295,12 @@ fn note_replacement(
 
 /// Waits for the cluster to recheck a plugin that was refused for a cause that can end without a change to the object.
 async fn wait_for_recheck(session: &Session, name: &str, timeout: Duration) -> Result<()> {
-    let causes = [FORBIDDEN, CHUNK_MISSING, INVALID_DECLARATION, STRANDED_FINALIZERS];
-    let lacks = |c: &Value| c["type"] == "Ready" && causes.iter().any(|cause| c["reason"] == *cause);
-    until(&session.plugins, name, timeout, |p| !items(p, "/status/conditions").iter().any(lacks))
-        .await
-        .map(drop)
+    let causes = [
+        ConditionReason::Forbidden,
+        ConditionReason::ChunkMissing,
+        ConditionReason::InvalidDeclaration,
+        ConditionReason::StrandedFinalizers,
+    ];
+    until(session.plugins(), name, timeout, |plugin| !has_reason(plugin, &causes)).await?;
+    Ok(())
 }

@@ -1,9 +1,10 @@
 //! Tells an Orlop cluster from one that `orlop attach` serves, and whether that is running.
 
-use crate::Session;
+use crate::{Session, discovery};
 use anyhow::{Context, Result, bail};
 use orlop_attach::{Installation, replicas};
-use orlop_plugin_set::object::PLUGINS;
+use orlop_client::{ApiError, HttpsClient};
+use orlop_types::resources::PLUGINS;
 use std::time::{Duration, Instant};
 
 pub(crate) const NOT_ATTACHED: &str = "Orlop is not attached to this cluster, or is still starting; check the kubeconfig's context, or install the Helm \
@@ -20,10 +21,12 @@ pub enum PluginHost {
 }
 
 /// Uses only discovery, which every user may read.
-pub async fn plugin_host(client: &kube::Client) -> Result<PluginHost> {
-    let resources = match client.list_api_group_resources(&PLUGINS.api_version()).await {
-        Err(kube::Error::Api(status)) if status.code == 404 => return Ok(PluginHost::Absent),
-        list => list.context("cannot discover the cluster's plugin API")?.resources,
+pub async fn plugin_host(client: &HttpsClient) -> Result<PluginHost> {
+    let resources = match discovery::of_version(client, &PLUGINS.api_version()).await {
+        Err(error) if error.downcast_ref().is_some_and(ApiError::is_not_found) => {
+            return Ok(PluginHost::Absent);
+        }
+        list => list.context("cannot discover the cluster's plugin API")?,
     };
 
     let serves = |name: &str| resources.iter().any(|resource| resource.name == name);
@@ -35,7 +38,7 @@ pub async fn plugin_host(client: &kube::Client) -> Result<PluginHost> {
 }
 
 /// Fails if the cluster has no Plugins at all.
-pub(crate) async fn is_attached(client: &kube::Client) -> Result<bool> {
+pub(crate) async fn is_attached(client: &HttpsClient) -> Result<bool> {
     match plugin_host(client).await? {
         PluginHost::Absent => bail!(NOT_ATTACHED),
         host => Ok(host == PluginHost::Attached),
@@ -58,7 +61,7 @@ pub async fn check(session: &Session) -> Result<()> {
 
 /// Returns a message if `orlop attach` is known to have no replica. A delegated user may be unable to tell.
 pub(crate) async fn outage(session: &Session) -> Option<String> {
-    let client = &session.api_client;
+    let client = &session.client;
     let Installation { namespace, .. } = Installation::discover(client).await.ok()??;
 
     let replicas = replicas::list(client, &namespace).await.ok()?;

@@ -2,12 +2,12 @@
 //!
 //! The plugin runs in this process, and sees only what the user may list. Nothing is written.
 
-use crate::api::get;
+use crate::lookup::get_object;
 use crate::{Session, kinds, module, spec};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use orlop_admission_adapter::audit::{Auditor, Finding};
 use orlop_apimachinery::Object;
-use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_client::{DynamicApi, HttpsClient};
 use orlop_gateway::Gateway;
 use orlop_plugin::Kind;
 use orlop_plugin_set::object::PluginSpec;
@@ -70,11 +70,8 @@ pub async fn audit(
         let gvr = &resource.api.gvr;
         for namespace in namespaces.iter().filter(|namespace| resource.api.namespaced || namespace.is_empty())
         {
-            let selected = ListOptions { namespace: namespace.clone(), ..ListOptions::default() };
-            let list =
-                client.list(gvr, &selected).await.with_context(|| format!("cannot list {}", gvr.resource))?;
-
-            for object in list.items {
+            let objects = DynamicApi::dynamic(&*client, gvr, namespace).list().await;
+            for object in objects.with_context(|| format!("cannot list {}", gvr.resource))? {
                 let Some(finding) = auditor.check(&resource, &object).await else { continue };
                 let (outcome, reason) = describe(finding);
                 *counts.entry(outcome).or_default() += 1;
@@ -91,8 +88,8 @@ pub async fn audit(
 
 /// Returns the spec of a Plugin, and its module unless only the masters have that.
 pub async fn load(session: &Session, name: &str) -> Result<(Option<Vec<u8>>, PluginSpec)> {
-    let object = get(session, name).await?;
-    let spec = PluginSpec::of(&Object::from_value(&serde_json::to_value(object)?)?)?;
+    let object = get_object(session, name).await?;
+    let spec = PluginSpec::of(&object)?;
 
     let wasm = module::fetch(&session.environment, &spec, async { Ok(session.clone()) }).await?;
     Ok((wasm, spec))

@@ -1,6 +1,7 @@
 //! Changes `spec.audit`, and summarizes `status.audit`.
 
-use orlop_apimachinery::json::pointer::text;
+use crate::draft::DraftSpec;
+use orlop_plugin_api::{AuditSummary, Plugin, Unchecked};
 use serde_json::Value;
 
 /// The change of `spec.audit`.
@@ -25,36 +26,33 @@ impl AuditChange {
     }
 
     /// Changes a Plugin's spec. The interval is kept.
-    pub(crate) fn apply(self, spec: &mut Value) {
+    pub(crate) fn apply(self, spec: &mut DraftSpec) {
         if matches!(self, Self::Enable | Self::Only) {
-            let mut audit = spec["audit"].as_object().cloned().unwrap_or_default();
+            let mut audit = spec.audit.as_ref().and_then(Unchecked::valid).cloned().unwrap_or_default();
             audit.remove("only");
             audit.extend((self == Self::Only).then(|| ("only".to_owned(), true.into())));
-            spec["audit"] = audit.into();
-        } else if self == Self::Disable
-            && let Some(spec) = spec.as_object_mut()
-        {
-            spec.remove("audit");
+            spec.audit = Some(Unchecked::Valid(audit));
+        } else if self == Self::Disable {
+            spec.audit = None;
         }
     }
 }
 
 /// Returns the lines of `orlop plugin status` about the audit.
-pub(crate) fn describe(plugin: &Value) -> Vec<(&'static str, String)> {
-    let status = &plugin["status"];
-    let audit = &status["audit"];
-    let mut state = text(audit, "/state").to_owned();
-    if audit["summary"].is_object() {
-        let counts =
-            ["pass", "fail", "warn", "error"].map(|result| format!("{} {result}", audit["summary"][result]));
-        state = format!("{state}: {}", counts.join(", "));
+pub(crate) fn describe(plugin: &Plugin) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    if let Some(audit) = &plugin.status.audit {
+        let counts = audit.summary.as_ref().map(|AuditSummary { pass, fail, warn, error }| {
+            format!(": {pass} pass, {fail} fail, {warn} warn, {error} error")
+        });
+        lines.push(("audit", format!("{}{}", audit.state, counts.unwrap_or_default())));
+        lines.extend(audit.message.clone().map(|message| ("", message)));
     }
 
-    let mut lines = vec![("audit", state), ("", text(audit, "/message").to_owned())];
-
     // The status has no rules that fail open, and the spec may not be in effect yet.
-    let rejects_nothing = status["admission"]["rules"].as_array().is_some_and(Vec::is_empty);
-    if plugin["spec"]["audit"]["only"] == true && rejects_nothing {
+    let rules = plugin.status.admission.as_ref().map(|admission| &admission["rules"]);
+    let rejects_nothing = rules.and_then(Value::as_array).is_some_and(Vec::is_empty);
+    if plugin.spec.audit().is_some_and(|audit| audit.only) && rejects_nothing {
         lines.push(("requests", "not checked, because spec.audit.only is set".to_owned()));
     }
     lines
@@ -63,12 +61,14 @@ pub(crate) fn describe(plugin: &Value) -> Vec<(&'static str, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_types::Decode;
     use serde_json::json;
 
     #[test]
     fn a_plugin_that_only_warns_is_not_said_to_check_nothing() {
         for (spec, is_unchecked) in [(json!({}), false), (json!({ "audit": { "only": true } }), true)] {
-            let lines = describe(&json!({ "spec": spec, "status": { "admission": { "rules": [] } } }));
+            let plugin = json!({ "spec": spec, "status": { "admission": { "rules": [] } } });
+            let lines = describe(&Plugin::from_manifest(&plugin).unwrap());
             assert_eq!(lines.iter().any(|(label, _)| *label == "requests"), is_unchecked);
         }
     }

@@ -45,7 +45,7 @@ impl Entry {
         let Some(setting) = required else { return Ok(()) };
 
         if let Some(connect) = connect
-            && connect.await?.plugins.get_opt(name.unwrap_or(self.name)).await?.is_some()
+            && connect.await?.plugins().get_opt(name.unwrap_or(self.name)).await?.is_some()
         {
             return Ok(());
         }

@@ -1,24 +1,31 @@
 //! Plugin objects of a running cluster: writing, waiting, history, rollback.
 
-use crate::api::{
-    FIELD_MANAGER, MAX_ATTEMPTS, POLL, REVISION_MANAGER, api, condition, field, get, is_built_in, items,
-    number,
-};
 use crate::attached::{self, Liveness};
+use crate::draft::Draft;
+use crate::error::is_forbidden;
+use crate::lookup::{self, get, is_built_in};
 use crate::rbac::{self, Revisions};
-use crate::spec::{ApplySettings, ResolvedSource, new_object, revise};
+use crate::session::{FIELD_MANAGER, REVISION_MANAGER};
+use crate::spec::{ApplySettings, ResolvedSource, revise};
+use crate::waiting::until;
 use crate::{Session, Verdict, last_applied, replacement, stranded};
-use anyhow::{Context, Result, bail};
-use kube::api::{ListParams, Patch, PatchParams, PostParams};
-use kube::core::DynamicObject;
+use anyhow::{Context, Result, bail, ensure};
+use orlop_apimachinery::{Object, Reason};
+use orlop_client::{Api, ApiError, ListOptions, Patch};
 use orlop_plugin::{Inspection, Retired};
-use orlop_plugin_manager::activations::{ActiveHistory, Previous};
-use orlop_plugin_set::object::controls::{self, ROLLBACK};
-use orlop_plugin_set::object::{embed_module, unpack_text};
-use orlop_plugin_set::trial::INPUTS_HANDLED;
+use orlop_plugin_api::annotations::ROLLBACK;
+use orlop_plugin_api::{
+    Condition, ConditionReason, ConditionType, Plugin, PluginRevision, PluginState, Previous,
+};
+use orlop_plugin_set::object::{Source, controls, unpack, unpack_text};
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// How often an object is created or replaced while other writers come first.
+pub(crate) const MAX_ATTEMPTS: usize = 20;
 /// How long to wait for the cluster to accept or reject a change.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a plugin may load before its progress is shown.
@@ -32,11 +39,11 @@ pub(crate) async fn wait(
     name: &str,
     generation: i64,
     timeout: Duration,
-    is_expected: impl Fn(&DynamicObject) -> bool,
+    is_expected: impl Fn(&Plugin) -> bool,
 ) -> Result<Verdict> {
     let progress = session.progress();
     let plugin = settle(session, name, generation, timeout, &is_expected).await?;
-    let message = progress.printable(&field(&plugin, "/status/message"));
+    let message = progress.printable(&plugin.status.message);
     if let Some(replaces) = replacement::describe(&plugin) {
         let replaces = progress.printable(replaces);
         progress.warning(&format!(
@@ -44,43 +51,43 @@ pub(crate) async fn wait(
         ));
     }
 
-    match field(&plugin, "/status/state").as_str() {
-        "Active" => {
-            progress.result(&format!(
-                "plugin.orlop.dev/{name} is active ({})",
-                field(&plugin, "/status/activeDigest")
-            ));
+    match &plugin.status.state {
+        Some(PluginState::Active) => {
+            progress.result(&format!("plugin.orlop.dev/{name} is active ({})", plugin.status.active_digest));
             warn_of_unserved(session, &plugin);
         }
-        "Waiting" => {
+        Some(PluginState::Waiting) => {
             progress.result(&format!("plugin.orlop.dev/{name} is installed, but waiting: {message}"))
         }
         // The controller runs, and recovers once its permissions or its objects are fixed.
-        "Degraded" if disagreement(&plugin).is_none() && is_expected(&plugin) && is_enforced(&plugin) => {
+        Some(PluginState::Degraded)
+            if disagreement(&plugin).is_none() && is_expected(&plugin) && is_enforced(&plugin) =>
+        {
             progress.result(&format!("plugin.orlop.dev/{name} is active, but degraded: {message}"));
         }
-        "Degraded" => {
+        Some(PluginState::Degraded) => {
             progress.error(&format!("plugin.orlop.dev/{name} is degraded: {message}"));
             return Ok(Verdict::Failure);
         }
-        state if is_in_rollout(state) => {
+        Some(state) if is_in_rollout(&plugin) => {
             progress.result(&format!(
                 "plugin.orlop.dev/{name} is in stage {state}; check it with `orlop plugin status {name}`, and \
                  activate it with `orlop plugin promote {name}`"
             ));
             warn_of_unserved(session, &plugin);
-            if let Some(message) = disagreement(&plugin).and_then(|c| c["message"].as_str()) {
-                progress.warning(&progress.printable(message));
+            if let Some(disagreement) = disagreement(&plugin) {
+                progress.warning(&progress.printable(&disagreement.message));
             }
         }
-        state => {
+        _ => {
+            let state = state_name(&plugin);
             progress.error(&format!("plugin.orlop.dev/{name} is not active: {state}: {message}"));
             return Ok(Verdict::Failure);
         }
     }
 
-    if let Some(failures) = condition(&plugin, INPUTS_HANDLED).and_then(|c| c["message"].as_str()) {
-        progress.warning(&progress.printable(failures));
+    if let Some(failures) = plugin.status.find(&ConditionType::InputsHandled) {
+        progress.warning(&progress.printable(&failures.message));
     }
     stranded::warn(session, name).await?;
     Ok(Verdict::Success)
@@ -92,26 +99,27 @@ pub(crate) async fn settle(
     name: &str,
     generation: i64,
     timeout: Duration,
-    is_expected: impl Fn(&DynamicObject) -> bool,
-) -> Result<DynamicObject> {
+    is_expected: impl Fn(&Plugin) -> bool,
+) -> Result<Plugin> {
     let progress = session.progress();
     let (begin, mut shown, mut waiting_since) = (Instant::now(), String::new(), None);
     let mut liveness = Liveness::new(session);
     loop {
         liveness.check().await?;
         let plugin = get(session, name).await?;
-        let state = field(&plugin, "/status/state");
-        let message = progress.printable(&field(&plugin, "/status/message"));
+        let is_loading = plugin.status.is(&PluginState::Loading);
+        let message = progress.printable(&plugin.status.message);
         let is_late = !timeout.is_zero() && begin.elapsed() > timeout;
-        if state == "Loading" && message != shown && begin.elapsed() > QUIET {
+        if is_loading && message != shown && begin.elapsed() > QUIET {
             progress.loading(&format!("plugin.orlop.dev/{name}: {message}"));
             shown.clone_from(&message);
         }
-        if number(&plugin, "/status/observedGeneration") >= generation {
-            match state.as_str() {
-                "Active" if is_expected(&plugin) => return Ok(plugin),
+
+        if plugin.status.observed_generation >= generation {
+            match plugin.status.state {
+                Some(PluginState::Active) if is_expected(&plugin) => return Ok(plugin),
                 // A CustomResourceDefinition that was just created is served within moments.
-                "Waiting"
+                Some(PluginState::Waiting)
                     if is_expected(&plugin)
                         && (is_late
                             || waiting_since.get_or_insert_with(Instant::now).elapsed()
@@ -119,16 +127,24 @@ pub(crate) async fn settle(
                 {
                     return Ok(plugin);
                 }
-                "Refused" | "RolledBack" | "Suspended" | "Disabled" | "Degraded" => return Ok(plugin),
+                Some(
+                    PluginState::Refused
+                    | PluginState::RolledBack
+                    | PluginState::Suspended
+                    | PluginState::Disabled
+                    | PluginState::Degraded,
+                ) => return Ok(plugin),
                 // The other masters are about to load the candidate too.
-                _ if !is_late && disagreement(&plugin).is_some_and(|c| c["reason"] == "Loading") => {}
+                _ if !is_late
+                    && disagreement(&plugin).is_some_and(|it| it.reason == ConditionReason::Loading) => {}
                 // A rollout can take arbitrarily long, so the command does not wait for it.
-                state if is_in_rollout(state) => return Ok(plugin),
+                _ if is_in_rollout(&plugin) => return Ok(plugin),
                 _ => {}
             }
         }
+
         if is_late {
-            let progress = if state == "Loading" {
+            let progress = if is_loading {
                 format!("is still {message}")
             } else {
                 "has not reported a result".to_owned()
@@ -138,32 +154,36 @@ pub(crate) async fn settle(
                  with `orlop plugin status {name}`, or pass a longer --timeout"
             );
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
+/// Returns the name of a plugin's state, which is empty until it has a status.
+pub fn state_name(plugin: &Plugin) -> &str {
+    plugin.status.state.as_ref().map_or("", PluginState::as_str)
+}
+
 /// Returns the condition that names the masters on which the plugin differs.
-pub(crate) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
-    condition(plugin, "MastersAgree")
+pub(crate) fn disagreement(plugin: &Plugin) -> Option<&Condition> {
+    plugin.status.find(&ConditionType::MastersAgree)
 }
 
 /// Whether the API server calls the plugin, if that is another process.
-fn is_enforced(plugin: &DynamicObject) -> bool {
-    !items(plugin, "/status/conditions").iter().any(|condition| condition["reason"] == "NotEnforced")
+fn is_enforced(plugin: &Plugin) -> bool {
+    !plugin.status.conditions.iter().any(|condition| condition.reason == ConditionReason::NotEnforced)
 }
 
 /// Whether a condition reports a resource that is not served, or a CRD that is not installed.
-pub(crate) fn is_about_resources(condition: &Value) -> bool {
-    condition["type"] == "ResourcesServed" || condition["type"] == "CRDsInstalled"
+pub(crate) const fn is_about_resources(condition: &Condition) -> bool {
+    matches!(condition.type_, ConditionType::ResourcesServed | ConditionType::CrdsInstalled)
 }
 
-fn warn_of_unserved(session: &Session, plugin: &DynamicObject) {
+fn warn_of_unserved(session: &Session, plugin: &Plugin) {
     let progress = session.progress();
-    for condition in items(plugin, "/status/conditions")
-        .iter()
-        .filter(|c| is_about_resources(c) || c["reason"] == "NotGranted")
-    {
-        progress.warning(&progress.printable(condition["message"].as_str().unwrap_or_default()));
+    for condition in &plugin.status.conditions {
+        if is_about_resources(condition) || condition.reason == ConditionReason::NotGranted {
+            progress.warning(&progress.printable(&condition.message));
+        }
     }
 }
 
@@ -172,10 +192,29 @@ pub(crate) async fn patch(session: &Session, name: &str, spec: Value) -> Result<
 }
 
 async fn merge(session: &Session, name: &str, manager: &str, patch: Value) -> Result<i64> {
-    let parameters = PatchParams { field_manager: Some(manager.into()), ..PatchParams::default() };
-    let patched = session.plugins.patch(name, &parameters, &Patch::Merge(patch)).await;
-    let patched = patched.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?;
-    Ok(patched.metadata.generation.unwrap_or(0))
+    let patched = session.plugins().with_field_manager(manager).patch(name, Patch::merge(patch)).await;
+    Ok(patched.with_context(|| cannot_write(name))?.meta().generation)
+}
+
+/// Sends the merge patch that `change` returns for a Plugin, unless that has changed since it was read.
+pub(crate) async fn modify(
+    session: &Session,
+    name: &str,
+    manager: &str,
+    change: impl Fn(&Object) -> Result<Value>,
+) -> Result<Arc<Object>> {
+    let plugins = session.plugins().with_field_manager(manager).undecoded();
+    let written = plugins.try_modify(name, |object| change(&object).map(Some)).await;
+
+    written.map_err(|error| match error.downcast_ref::<ApiError>() {
+        Some(failure) if failure.is_not_found() => anyhow::Error::msg(lookup::does_not_exist(name)),
+        Some(_) => error.context(cannot_write(name)),
+        None => error,
+    })
+}
+
+fn cannot_write(name: &str) -> String {
+    format!("cannot write plugin.orlop.dev/{name}")
 }
 
 /// The result of a write.
@@ -197,91 +236,68 @@ pub(crate) async fn write(
     located: &ResolvedSource,
     settings: &ApplySettings,
 ) -> Result<Written> {
-    let generation = |object: &DynamicObject| object.metadata.generation.unwrap_or(0);
-
     // The status names the resources of finalizers, not their kinds.
-    let manifest = crate::kinds::resolve(&session.api_client, &found.manifest).await?;
+    let manifest = crate::kinds::resolve(&session.client, &found.manifest).await?;
     let found = &Inspection { manifest, ..found.clone() };
 
-    let mut stated = new_object(name);
+    let mut stated = Draft::new(name);
     revise(&mut stated, found, located, settings);
-    let revised = |before: Value| {
-        let mut object = before.clone();
-        revise(&mut object, found, located, settings);
+    let revised = |before: &Draft| {
+        let mut draft = before.clone();
+        revise(&mut draft, found, located, settings);
         if settings.records_last_applied {
-            last_applied::record(&mut object, &before, &stated, session.progress());
+            last_applied::record(&mut draft, before, &stated, session.progress());
         }
 
         // If git later syncs the same program with the name of its interpreter, it keeps its revision.
         if let Some((name, build)) = located.interpreter_name.as_ref().zip(located.interpreter.as_ref()) {
-            let annotation = orlop_plugin_set::interpreter::name::annotation(name);
-            object["metadata"]["annotations"][annotation] = build.digest.as_str().into();
+            draft.annotate(&orlop_plugin_set::interpreter::name::annotation(name), &build.digest);
         }
-        object
+        draft
     };
 
     for _ in 0..MAX_ATTEMPTS {
-        let written = match session.plugins.get_opt(name).await? {
-            Some(there) => {
-                let object = revised(serde_json::to_value(&there)?);
-                let kept = settings.config.is_none()
-                    && object.pointer("/spec/config").is_some_and(|c| !c.is_null() && *c != json!({}));
-                replace(session, name, &object).await.map(|written| Written {
-                    generation: generation(&written),
-
-                    is_change: generation(&written) != generation(&there),
-                    kept_config: kept,
-                })
-            }
-            None => {
-                let object = revised(new_object(name));
-                let params =
-                    PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
-                let object = serde_json::from_value(object)?;
-                session.plugins.create(&params, &object).await.map(|written| Written {
-                    generation: generation(&written),
-
-                    is_change: true,
-                    kept_config: false,
-                })
-            }
+        let existing = Api::<Draft>::all(&session.client).get_opt(name).await?;
+        let written = match &existing {
+            Some(existing) => session.plugins().patch(name, replacement_of(&revised(existing))).await,
+            None => session.plugins().create(&revised(&Draft::new(name)).to_manifest()).await,
         };
-        match written {
+        let generation = match written {
             // Another writer, such as the status update, came first.
-            Err(kube::Error::Api(status)) if status.code == 409 => {}
-            written => return written.with_context(|| format!("cannot write plugin.orlop.dev/{name}")),
-        }
+            Err(error) if error.is_conflict() || error.is(Reason::AlreadyExists) => continue,
+            written => written.with_context(|| cannot_write(name))?.meta().generation,
+        };
+
+        let old_config = existing.as_ref().and_then(|existing| existing.spec.config.as_ref());
+        return Ok(Written {
+            generation,
+            is_change: existing.as_ref().is_none_or(|existing| existing.generation() != generation),
+            kept_config: settings.config.is_none() && old_config.is_some_and(|config| *config != json!({})),
+        });
     }
-    bail!("cannot write plugin.orlop.dev/{name}: too many conflicting updates")
+    bail!("{}: too many conflicting updates", cannot_write(name))
 }
 
 /// Replaces the annotations and the spec, unless the object has changed since it was read. A merge patch would leave
 /// old keys behind. Needs only the verb `patch`.
-async fn replace(session: &Session, name: &str, object: &Value) -> kube::Result<DynamicObject> {
-    let fields = ["/metadata/resourceVersion", "/metadata/annotations", "/spec"];
-    let patch: Vec<Value> = fields
-        .into_iter()
-        .filter_map(|path| Some((path, object.pointer(path).filter(|value| !value.is_null())?)))
-        .map(|(path, value)| json!({ "op": "add", "path": path, "value": value }))
-        .collect();
-    let request = http::Request::patch(format!(
-        "{}/{name}?fieldManager={FIELD_MANAGER}",
-        session.plugins.resource_url()
-    ))
-    .header(http::header::CONTENT_TYPE, "application/json-patch+json")
-    .body(serde_json::to_vec(&patch).map_err(kube::Error::SerdeError)?)
-    .map_err(kube::Error::HttpError)?;
-    session.client.clone().request(request).await
+fn replacement_of(draft: &Draft) -> Patch {
+    let annotations = draft.metadata.annotations.as_ref();
+    let annotations =
+        annotations.map(|all| json!({ "op": "add", "path": "/metadata/annotations", "value": all }));
+    let spec = json!({ "op": "add", "path": "/spec", "value": draft.spec.to_value() });
+
+    Patch::json(annotations.into_iter().chain([spec]).collect()).if_unchanged(draft.resource_version())
 }
 
 /// Returns the name of the object that already runs `plugin`, so that applying replaces it, or else derives a name.
 pub(crate) async fn object_name(session: &Session, plugin: &str) -> Result<String> {
-    let all = match session.plugins.list(&ListParams::default()).await {
-        Err(kube::Error::Api(status)) if status.code == 403 => return Ok(kebab(plugin)),
-        all => all.context("cannot list the cluster's plugins")?,
+    let all = match lookup::all(session).await {
+        Err(error) if is_forbidden(&error) => return Ok(kebab(plugin)),
+        all => all?,
     };
-    let same = all.items.iter().find(|o| field(o, "/status/plugin") == plugin);
-    Ok(same.and_then(|o| o.metadata.name.clone()).unwrap_or_else(|| kebab(plugin)))
+
+    let same = all.iter().find(|other| other.status.plugin == plugin);
+    Ok(same.map_or_else(|| kebab(plugin), |same| same.name().to_owned()))
 }
 
 /// Converts `NodeName` to `node-name`.
@@ -296,36 +312,32 @@ pub(crate) fn kebab(name: &str) -> String {
     out
 }
 
-/// Lists the plugins by name, custom plugins first.
-pub async fn list(session: &Session) -> Result<Vec<DynamicObject>> {
-    let listed = session.plugins.list(&ListParams::default()).await;
-    let mut all = listed.context("cannot list the cluster's plugins")?.items;
-    all.sort_by_cached_key(|plugin| (is_built_in(plugin), plugin.metadata.name.clone()));
-    Ok(all)
-}
+/// Lists the revisions of a plugin with their objects, sorted by number.
+pub async fn revisions(session: &Session, name: &str) -> Result<Vec<(PluginRevision, Arc<Object>)>> {
+    let of_plugin = ListOptions::fields(format!("spec.plugin={name}"));
+    let objects = Api::<PluginRevision>::all(&session.client).undecoded().list_matching(&of_plugin).await;
 
-/// Lists the revisions of a plugin, sorted by number.
-pub async fn revisions(session: &Session, name: &str) -> Result<Vec<DynamicObject>> {
-    let all = api(session.client.clone(), "PluginRevision", "pluginrevisions");
-    let of = ListParams::default().fields(&format!("spec.plugin={name}"));
-    let mut found = all.list(&of).await.context("cannot list the plugin's revisions")?.items;
-    found.sort_by_key(|r| number(r, "/spec/revision"));
+    let mut found = Vec::new();
+    for object in objects.context("cannot list the plugin's revisions")? {
+        found.push((PluginRevision::decode(&object)?, object));
+    }
+    found.sort_by_key(|(revision, _)| revision.spec.revision);
     Ok(found)
 }
 
-pub(crate) fn is_in_rollout(state: &str) -> bool {
-    matches!(state, "Shadow" | "Canary")
+pub(crate) const fn is_in_rollout(plugin: &Plugin) -> bool {
+    matches!(plugin.status.state, Some(PluginState::Shadow | PluginState::Canary))
 }
 
 /// Whether the spec names a revision that was refused or has failed. The active revision is then not what went wrong.
-fn is_abandoned(plugin: &DynamicObject) -> bool {
-    matches!(field(plugin, "/status/state").as_str(), "RolledBack" | "Refused")
-        && number(plugin, "/spec/revision") == 0
+fn is_abandoned(plugin: &Plugin) -> bool {
+    matches!(plugin.status.state, Some(PluginState::RolledBack | PluginState::Refused))
+        && plugin.spec.pinned().is_none()
 }
 
 /// Whether the leader has yet to load the spec. The state does not tell: it is also Loading while a follower catches up.
-pub(crate) fn is_update_pending(plugin: &DynamicObject) -> bool {
-    number(plugin, "/status/observedGeneration") < plugin.metadata.generation.unwrap_or(0)
+pub(crate) fn is_update_pending(plugin: &Plugin) -> bool {
+    plugin.status.observed_generation < plugin.generation()
 }
 
 /// Ends a rollback, and waits for the revision in the object's spec.
@@ -344,43 +356,38 @@ pub async fn undo_rollback(session: &Session, name: &str, timeout: Duration) -> 
 /// Pins the revision `to`, or else the last one that worked. A custom plugin without such a revision is disabled.
 pub async fn rollback(session: &Session, name: &str, to: Option<i64>, timeout: Duration) -> Result<Verdict> {
     let plugin = get(session, name).await?;
-    let active = number(&plugin, "/status/activeRevision");
+    let active = plugin.status.active_revision.unwrap_or(0).cast_signed();
     let revisions = revisions(session, name).await?;
-    let known: Vec<i64> = revisions.iter().map(|r| number(r, "/spec/revision")).collect();
+    let known: Vec<i64> = revisions.iter().map(|(revision, _)| revision.spec.revision).collect();
     let listed = || known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
 
-    let keeps_active = is_in_rollout(&field(&plugin, "/status/state"))
-        || is_abandoned(&plugin)
-        || is_update_pending(&plugin);
+    let keeps_active = is_in_rollout(&plugin) || is_abandoned(&plugin) || is_update_pending(&plugin);
     let to = match to {
         Some(to) if known.contains(&to) => to,
         Some(to) => {
             bail!("plugin.orlop.dev/{name} has no revision {to}; its revisions are {}", listed())
         }
         None if active > 0 && keeps_active => active,
-        None => {
-            let pinned = plugin.data["spec"]["revision"].as_u64();
-            match ActiveHistory::from_status(&plugin.data["status"], pinned).previous() {
-                Previous::Revision(to) if known.contains(&to.cast_signed()) => to.cast_signed(),
-                Previous::Revision(_) | Previous::Unknown => bail!(
-                    "plugin.orlop.dev/{name} has no record of the revision that was active before {active}; its \
+        None => match plugin.active_history().previous() {
+            Previous::Revision(to) if known.contains(&to.cast_signed()) => to.cast_signed(),
+            Previous::Revision(_) | Previous::Unknown => bail!(
+                "plugin.orlop.dev/{name} has no record of the revision that was active before {active}; its \
                      revisions are {}; choose one with --to, or disable the plugin with `spec: {{enabled: false}}`",
-                    listed()
-                ),
-                Previous::Nothing if !is_built_in(&plugin) => {
-                    return disable_plugin(session, &plugin, timeout).await;
-                }
-                Previous::Nothing => bail!(
-                    "plugin.orlop.dev/{name} is built in and has no usable revision before {active}; its \
+                listed()
+            ),
+            Previous::Nothing if !is_built_in(&plugin) => {
+                return disable_plugin(session, &plugin, timeout).await;
+            }
+            Previous::Nothing => bail!(
+                "plugin.orlop.dev/{name} is built in and has no usable revision before {active}; its \
                      revisions are {}; choose one with --to, or disable the plugin with `spec: {{enabled: \
                      false}}`",
-                    listed()
-                ),
-            }
-        }
+                listed()
+            ),
+        },
     };
 
-    if let Some(revision) = revisions.iter().find(|revision| number(revision, "/spec/revision") == to)
+    if let Some((revision, _)) = revisions.iter().find(|(revision, _)| revision.spec.revision == to)
         && let Some(retired) = retired_form(session, revision).await
     {
         bail!(
@@ -390,14 +397,15 @@ pub async fn rollback(session: &Session, name: &str, to: Option<i64>, timeout: D
         );
     }
 
-    let rollback = controls::rollback(to.unsigned_abs(), plugin.metadata.generation.unwrap_or(0));
+    let rollback = controls::rollback(to.unsigned_abs(), plugin.generation());
     let pin = json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "revision": to } });
     let generation = merge(session, name, REVISION_MANAGER, pin).await?;
-    if ![active, number(&plugin, "/status/standbyRevision")].contains(&to) {
+    if to != active && plugin.status.standby_revision != Some(to.unsigned_abs()) {
         restore_roles(session, name, generation, timeout).await?;
     }
-    let verdict =
-        wait(session, name, generation, timeout, |p| number(p, "/status/activeRevision") == to).await?;
+
+    let is_active = |plugin: &Plugin| plugin.status.active_revision == Some(to.unsigned_abs());
+    let verdict = wait(session, name, generation, timeout, is_active).await?;
     if matches!(verdict, Verdict::Success) {
         session.progress().result(&format!(
             "revision {to} is active; undo the rollback with `orlop plugin rollback {name} --undo`",
@@ -408,13 +416,13 @@ pub async fn rollback(session: &Session, name: &str, to: Option<i64>, timeout: D
 
 /// Returns the form of a revision's module if the cluster would refuse it. The pin would otherwise stay in the spec.
 /// Only the masters can judge a module that the API does not hold.
-async fn retired_form(session: &Session, revision: &DynamicObject) -> Option<Retired> {
-    let mut spec = revision.data["spec"].clone();
-    if spec["source"]["chunks"].is_array() {
-        embed_module(&session.api_client, &mut spec).await.ok()?;
-    }
-
-    let module = unpack_text(spec["module"].as_str()?).ok()?;
+async fn retired_form(session: &Session, revision: &PluginRevision) -> Option<Retired> {
+    let module = match revision.spec.source.chunks.clone() {
+        None => unpack_text(&revision.spec.module).ok()?,
+        chunks => {
+            unpack(Source { chunks, ..Source::default() }.assemble(&session.client).await.ok()?).ok()?
+        }
+    };
     orlop_plugin::retired(&module).ok()?
 }
 
@@ -427,12 +435,12 @@ async fn restore_roles(session: &Session, name: &str, generation: i64, timeout: 
 }
 
 /// Rolls back a plugin that has no earlier revision by disabling it.
-async fn disable_plugin(session: &Session, plugin: &DynamicObject, timeout: Duration) -> Result<Verdict> {
-    let name = plugin.metadata.name.as_deref().unwrap_or_default();
+async fn disable_plugin(session: &Session, plugin: &Plugin, timeout: Duration) -> Result<Verdict> {
+    let name = plugin.name();
 
     // A plugin that its owner has disabled must not be enabled by the next change.
-    if plugin.data["spec"]["enabled"] != false {
-        let rollback = controls::rollback(0, plugin.metadata.generation.unwrap_or(0));
+    if plugin.spec.is_enabled() {
+        let rollback = controls::rollback(0, plugin.generation());
         disable(session, name, Some(rollback), timeout).await?;
     }
     session.progress().result(&format!(
@@ -458,20 +466,15 @@ pub(crate) async fn disable(
         return Ok(());
     }
 
-    let begin = Instant::now();
-    loop {
-        let plugin = get(session, name).await?;
-        let is_observed = number(&plugin, "/status/observedGeneration") >= generation;
-        if is_observed && field(&plugin, "/status/state") == "Disabled" {
-            return Ok(());
-        }
-        if !timeout.is_zero() && begin.elapsed() > timeout {
-            bail!(
-                "plugin.orlop.dev/{name} was set to disabled, but the cluster did not confirm that within {timeout:?}"
-            );
-        }
-        tokio::time::sleep(POLL).await;
-    }
+    let is_disabled = |plugin: &Plugin| {
+        plugin.status.observed_generation >= generation && plugin.status.is(&PluginState::Disabled)
+    };
+    let limit = if timeout.is_zero() { Duration::MAX } else { timeout };
+    ensure!(
+        until(session.plugins(), name, limit, is_disabled).await?.is_some(),
+        "plugin.orlop.dev/{name} was set to disabled, but the cluster did not confirm that within {timeout:?}"
+    );
+    Ok(())
 }
 
 #[cfg(test)]
@@ -491,7 +494,7 @@ mod tests {
             [("Refused", 0, true), ("RolledBack", 0, true), ("RolledBack", 2, false), ("Active", 0, false)]
         {
             let plugin = json!({"metadata": {}, "spec": {"revision": pinned}, "status": {"state": state}});
-            assert_eq!(is_abandoned(&serde_json::from_value(plugin).unwrap()), expected, "{state} {pinned}");
+            assert_eq!(is_abandoned(&Plugin::from_manifest(&plugin).unwrap()), expected, "{state} {pinned}");
         }
     }
 
@@ -500,7 +503,7 @@ mod tests {
         for (observed, expected) in [(1, true), (2, false)] {
             let status = json!({"state": "Loading", "observedGeneration": observed});
             let plugin = json!({"metadata": {"generation": 2}, "status": status});
-            assert_eq!(is_update_pending(&serde_json::from_value(plugin).unwrap()), expected);
+            assert_eq!(is_update_pending(&Plugin::from_manifest(&plugin).unwrap()), expected);
         }
     }
 }

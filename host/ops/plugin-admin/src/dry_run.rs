@@ -3,8 +3,10 @@
 //! They depend only on the module and the settings.
 
 use crate::Progress;
-use crate::spec::{ApplySettings, ResolvedSource, new_object, revise};
+use crate::draft::{Draft, DraftSpec};
+use crate::spec::{ApplySettings, ResolvedSource, revise};
 use orlop_plugin::Inspection;
+use orlop_plugin_api::Unchecked;
 use orlop_plugin_set::chunks::Chunk;
 use serde_json::{Value, json};
 
@@ -24,16 +26,15 @@ pub(crate) fn objects(
     settings: &ApplySettings,
     progress: &dyn Progress,
 ) -> Objects {
-    let mut plugin = new_object(name);
-    revise(&mut plugin, found, located, settings);
-    orlop_yaml::remove_nulls(&mut plugin["metadata"]);
-    state_empty_fields(&mut plugin["spec"]);
+    let mut draft = Draft::new(name);
+    revise(&mut draft, found, located, settings);
+    state_empty_fields(&mut draft.spec, located);
 
     // A signature covers the bytes of one build of the interpreter.
     if let Some(source) = located.portable().filter(|_| settings.signature.is_none()) {
-        plugin["spec"]["source"] = source;
+        draft.spec.source = Some(json!(source));
         if settings.shadow {
-            plugin["spec"]["shadowDigest"] = located.portable_digest().into();
+            draft.spec.shadow_digest = located.portable_digest();
         }
     } else if let Some(interpreter) = &located.interpreter {
         progress.note(&format!(
@@ -44,6 +45,7 @@ pub(crate) fn objects(
         ));
     }
 
+    let plugin = draft.to_manifest();
     let chunks: Vec<Value> = located.chunks.iter().map(chunk_object).collect();
     if !chunks.is_empty() {
         progress.note(&format!(
@@ -62,17 +64,14 @@ pub(crate) fn objects(
 /// directory, and if they were set with a patch.
 ///
 /// `enabled` and `revision` are left out, because a sync of the unchanged file would end a rollback.
-fn state_empty_fields(spec: &mut Value) {
-    let mut empty = vec![("grants", json!([])), ("endpoints", json!([])), ("signature", json!(""))];
-    // The pause of a module ends with its digest, so only a program needs the field.
-    if spec["source"]["program"].is_object() {
-        empty.push(("shadowDigest", json!("")));
-    }
+fn state_empty_fields(spec: &mut DraftSpec, located: &ResolvedSource) {
+    spec.grants.get_or_insert_with(|| json!([]));
+    spec.endpoints.get_or_insert(Unchecked::Valid(Vec::new()));
+    spec.signature.get_or_insert_default();
 
-    for (field, value) in empty {
-        if spec[field].is_null() {
-            spec[field] = value;
-        }
+    // The pause of a module ends with its digest, so only a program needs the field.
+    if located.source.program.is_some() {
+        spec.shadow_digest.get_or_insert_default();
     }
 }
 

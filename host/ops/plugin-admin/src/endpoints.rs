@@ -2,17 +2,19 @@
 
 mod flags;
 
-use crate::api::{FIELD_MANAGER, MAX_ATTEMPTS, field, get, items};
-use crate::cluster::{TIMEOUT, wait};
+use crate::cluster::{self, TIMEOUT, wait};
 use crate::delegation::BindOptions;
+use crate::draft::{Draft, DraftSpec};
 use crate::rbac::{self, Revisions};
+use crate::session::FIELD_MANAGER;
 use crate::{Session, Verdict, permissions, spec};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 pub(crate) use flags::Change;
 pub use flags::EndpointFlags;
-use kube::api::{DynamicObject, Patch, PatchParams};
-use orlop_apimachinery::json::text;
+use orlop_apimachinery::Object;
+use orlop_plugin_api::{EndpointProblem, EndpointRef, Plugin};
 use orlop_plugin_tools::project::ENDPOINTS_FILE;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -33,18 +35,17 @@ pub async fn grant(
         matches!(change, Change::Merge(_)),
         "--endpoint must be NAME=URL; set the endpoints of a cloud plugin with `orlop plugin apply`"
     );
-    let add = |plugin: &DynamicObject| {
-        let mut spec = json!({ "endpoints": items(plugin, "/spec/endpoints") });
+    let add = |mut spec: DraftSpec| {
         change.apply(&mut spec);
-        Ok(spec)
+        Ok(spec.endpoints())
     };
     edit(&connect.await?, name, add).await
 }
 
 /// Revokes endpoints by their names, and registries by their images.
 pub async fn revoke(session: &Session, name: &str, revoked: &[String]) -> Result<Verdict> {
-    let remove = |plugin: &DynamicObject| {
-        let mut endpoints = items(plugin, "/spec/endpoints").to_vec();
+    let remove = |spec: DraftSpec| {
+        let mut endpoints = spec.endpoints();
         for revoked in revoked {
             let before = endpoints.len();
             endpoints.retain(|endpoint| endpoint["name"] != *revoked && endpoint["images"] != *revoked);
@@ -53,7 +54,7 @@ pub async fn revoke(session: &Session, name: &str, revoked: &[String]) -> Result
                 "the plugin has no endpoint named {revoked}; see `orlop plugin status {name}`"
             );
         }
-        Ok(json!({ "endpoints": endpoints }))
+        Ok(endpoints)
     };
     edit(session, name, remove).await
 }
@@ -62,27 +63,18 @@ pub async fn revoke(session: &Session, name: &str, revoked: &[String]) -> Result
 async fn edit(
     session: &Session,
     name: &str,
-    spec_patch: impl Fn(&DynamicObject) -> Result<Value>,
+    new_endpoints: impl Fn(DraftSpec) -> Result<Vec<Value>>,
 ) -> Result<Verdict> {
-    let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
+    let patch =
+        |plugin: &Object| Ok(json!({ "spec": { "endpoints": new_endpoints(Draft::decode(plugin)?.spec)? } }));
+    let written = Plugin::from_object(cluster::modify(session, name, FIELD_MANAGER, patch).await?)?;
 
-    for _ in 0..MAX_ATTEMPTS {
-        let plugin = get(session, name).await?;
-        let metadata = json!({ "resourceVersion": plugin.metadata.resource_version });
-        let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec_patch(&plugin)? }));
-        let written = match session.plugins.patch(name, &parameters, &patch).await {
-            Err(kube::Error::Api(status)) if status.code == 409 => continue,
-            result => result.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?,
-        };
-
-        session.progress().result(&format!("updated the endpoints of plugin.orlop.dev/{name}"));
-        rbac::write_or_note(session, name, Revisions::None).await;
-        if field(&written, "/spec/enabled") == "false" {
-            return Ok(Verdict::Success);
-        }
-        return wait(session, name, written.metadata.generation.unwrap_or(0), TIMEOUT, |_| true).await;
+    session.progress().result(&format!("updated the endpoints of plugin.orlop.dev/{name}"));
+    rbac::write_or_note(session, name, Revisions::None).await;
+    if !written.spec.is_enabled() {
+        return Ok(Verdict::Success);
     }
-    bail!("cannot write plugin.orlop.dev/{name}: too many conflicting updates")
+    wait(session, name, written.generation(), TIMEOUT, |_| true).await
 }
 
 /// Reads the endpoints that `orlop dev` grants to a project's plugin.
@@ -99,20 +91,20 @@ pub(crate) fn read_project(project: &Path) -> Result<Change> {
 }
 
 /// Returns a line for each granted endpoint, and one for each problem.
-pub(crate) fn describe(plugin: &DynamicObject) -> impl Iterator<Item = String> {
-    let optional = |before: &str, value: &Value, after: &str| {
-        value.as_str().map(|value| format!("{before}{value}{after}")).unwrap_or_default()
+pub(crate) fn describe(plugin: &Plugin) -> impl Iterator<Item = String> {
+    let optional = |before: &str, value: &str, after: &str| {
+        if value.is_empty() { String::new() } else { format!("{before}{value}{after}") }
     };
 
-    let granted = items(plugin, "/spec/endpoints").iter().map(move |endpoint| {
-        let name = optional("", &endpoint["name"], ": ");
-        let images = optional(" for the images in ", &endpoint["images"], "");
-        let secret = optional(" with the Secret kube-system/", &endpoint["secretName"], "");
-        format!("{name}{}{images}{secret}", text(&endpoint["url"]))
+    let granted = plugin.spec.endpoints().map(move |EndpointRef { name, url, secret_name, images }| {
+        let name = optional("", name, ": ");
+        let images = optional(" for the images in ", images, "");
+        let secret = optional(" with the Secret kube-system/", secret_name, "");
+        format!("{name}{url}{images}{secret}")
     });
-    let problems = items(plugin, "/status/endpoints").iter().map(move |problem| {
-        let [name, reason, message] = ["name", "reason", "message"].map(|field| text(&problem[field]));
-        format!("{name}: {reason}{}: {message}", optional(" on master ", &problem["master"], ""))
-    });
+    let problems =
+        plugin.status.endpoints.iter().map(move |EndpointProblem { name, reason, message, master }| {
+            format!("{name}: {reason}{}: {message}", optional(" on master ", master, ""))
+        });
     granted.chain(problems)
 }

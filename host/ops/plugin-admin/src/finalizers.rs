@@ -1,61 +1,60 @@
 //! Finds and releases the objects that have a plugin's finalizers.
 
-use crate::api::{MAX_ATTEMPTS, discover};
-use anyhow::{Context, Result, bail};
-use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams, ResourceExt};
-use kube::discovery::Scope;
-use orlop_plugin_manager::finalizers::{self, Finalizer};
+use crate::discovery::{self, Resource};
+use anyhow::{Context, Result};
+use orlop_apimachinery::Object;
+use orlop_client::{Api, DynamicApi, HttpsClient};
+use orlop_plugin_api::{Finalizer, Plugin};
+use orlop_types::prelude::*;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 /// An object with one of the finalizers.
 pub struct Holder {
-    resource: ApiResource,
-    namespace: Option<String>,
+    resource: Resource,
+    /// Empty for a cluster-scoped object.
+    namespace: String,
     name: String,
     finalizer: String,
 }
 
 impl fmt::Display for Holder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let namespace = self.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
-        write!(f, "{} {namespace}{} ({})", self.resource.kind, self.name, self.finalizer)
+        let separator = if self.namespace.is_empty() { "" } else { "/" };
+        write!(f, "{} {}{separator}{} ({})", self.resource.kind, self.namespace, self.name, self.finalizer)
     }
 }
 
-/// Returns the finalizers that a plugin may have added.
-pub(crate) fn recorded(plugin: &DynamicObject) -> Vec<Finalizer> {
-    finalizers::recorded(&plugin.data["status"], &plugin.data["spec"]["namespaces"])
-}
-
 /// Returns the objects with a finalizer that the plugin may have added, and no other Plugin has.
-pub(crate) async fn holders(plugins: &Api<DynamicObject>, plugin: &DynamicObject) -> Result<Vec<Holder>> {
-    let client = plugins.clone().into_client();
+pub(crate) async fn holders(client: &HttpsClient, plugin: &Plugin) -> Result<Vec<Holder>> {
     let mut holders = Vec::new();
 
-    for finalizer in recorded(plugin) {
-        let all = plugins.list(&ListParams::default()).await?;
-        let others: Vec<_> =
-            all.iter().filter(|other| other.uid() != plugin.uid()).flat_map(recorded).collect();
+    for finalizer in plugin.recorded_finalizers() {
+        let all = Api::<Plugin>::all(client).list().await?;
+        let others: Vec<_> = all
+            .iter()
+            .filter(|other| other.uid() != plugin.uid())
+            .flat_map(Plugin::recorded_finalizers)
+            .collect();
         let shared = finalizer.handled_in(&others);
 
-        let found = list(&client, &finalizer).await;
+        let found = list(client, &finalizer).await;
         let mut found = found.with_context(|| format!("cannot list {}", finalizer.resource))?;
-        found.retain(|holder| !shared.contains(holder.namespace.as_deref().unwrap_or_default()));
+        found.retain(|holder| !shared.contains(&holder.namespace));
         holders.extend(found);
     }
     Ok(holders)
 }
 
 /// Returns the objects with a finalizer that any Plugin may have added.
-pub async fn all_holders(plugins: &Api<DynamicObject>) -> Result<Vec<Holder>> {
-    let client = plugins.clone().into_client();
+pub async fn all_holders(client: &HttpsClient) -> Result<Vec<Holder>> {
     let mut holders = BTreeMap::new();
 
-    for plugin in plugins.list(&ListParams::default()).await? {
-        for finalizer in recorded(&plugin) {
-            let found = list(&client, &finalizer).await;
+    for plugin in Api::<Plugin>::all(client).list().await? {
+        for finalizer in plugin.recorded_finalizers() {
+            let found = list(client, &finalizer).await;
             let found = found.with_context(|| format!("cannot list {}", finalizer.resource))?;
             holders.extend(
                 found.into_iter().map(|holder| ((holder.to_string(), finalizer.group.clone()), holder)),
@@ -65,53 +64,46 @@ pub async fn all_holders(plugins: &Api<DynamicObject>) -> Result<Vec<Holder>> {
     Ok(holders.into_values().collect())
 }
 
-async fn list(client: &kube::Client, finalizer: &Finalizer) -> Result<Vec<Holder>> {
-    let Some((resource, scope)) = discover(client, &finalizer.group, &finalizer.resource).await? else {
+async fn list(client: &HttpsClient, finalizer: &Finalizer) -> Result<Vec<Holder>> {
+    let Some(resource) = discovery::find(client, &finalizer.group, &finalizer.resource).await? else {
         return Ok(Vec::new());
     };
     let places = match finalizer.namespaces.names() {
         // A confined plugin cannot write cluster-scoped objects.
-        Some(_) if scope == Scope::Cluster => Vec::new(),
-        Some(namespaces) => namespaces.iter().map(|namespace| Some(namespace.as_str())).collect(),
-        None => vec![None],
+        Some(_) if !resource.is_namespaced => Vec::new(),
+        Some(namespaces) => namespaces.iter().map(String::as_str).collect(),
+        None => vec![""],
     };
 
+    let metadata = client.metadata_only();
     let mut holders = Vec::new();
     for namespace in places {
-        let objects = api(client, &resource, namespace).list_metadata(&ListParams::default()).await?;
-        let holding = objects.iter().filter(|object| object.finalizers().contains(&finalizer.name));
-        holders.extend(holding.map(|object| Holder {
+        let mut objects = DynamicApi::dynamic(&metadata, &resource.gvr, namespace).list().await?;
+        objects.retain(|object| object.meta().finalizers.iter().any(|name| **name == finalizer.name));
+        holders.extend(objects.iter().map(|object| Holder {
             resource: resource.clone(),
-            namespace: object.namespace(),
-            name: object.name_any(),
+            namespace: object.namespace().to_owned(),
+            name: object.name().to_owned(),
             finalizer: finalizer.name.clone(),
         }));
     }
     Ok(holders)
 }
 
-fn api(client: &kube::Client, resource: &ApiResource, namespace: Option<&str>) -> Api<DynamicObject> {
-    match namespace {
-        Some(namespace) => Api::namespaced_with(client.clone(), namespace, resource),
-        None => Api::all_with(client.clone(), resource),
-    }
-}
-
 impl Holder {
     /// Removes the finalizer, and keeps all others.
-    pub async fn release(&self, client: &kube::Client) -> Result<()> {
-        let api = api(client, &self.resource, self.namespace.as_deref());
-        for _ in 0..MAX_ATTEMPTS {
-            let Some(object) = api.get_metadata_opt(&self.name).await? else { return Ok(()) };
-            let kept: Vec<_> = object.finalizers().iter().filter(|name| **name != self.finalizer).collect();
+    pub async fn release(&self, client: &HttpsClient) -> Result<()> {
+        let without_finalizer = |object: Arc<Object>| {
+            let kept: Vec<_> =
+                object.meta().finalizers.iter().filter(|name| ***name != self.finalizer).collect();
+            Some(json!({ "metadata": { "finalizers": kept } }))
+        };
 
-            let patch =
-                json!({ "metadata": { "resourceVersion": object.resource_version(), "finalizers": kept } });
-            match api.patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await {
-                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
-                result => return Ok(result.map(drop)?),
-            }
+        let metadata = client.metadata_only();
+        let objects = DynamicApi::dynamic(&metadata, &self.resource.gvr, &self.namespace);
+        match objects.modify(&self.name, without_finalizer).await {
+            Err(error) if !error.is_not_found() => Err(error.into()),
+            _ => Ok(()),
         }
-        bail!("too many conflicting updates")
     }
 }

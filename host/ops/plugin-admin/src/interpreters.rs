@@ -1,12 +1,12 @@
 //! Lists, uploads and exports the interpreters of this binary, of the user's cache and of the cluster.
 
-use crate::api::{api, field};
 use crate::{Environment, Session, format_error, upload};
 use anyhow::{Context, Result, anyhow, bail};
-use kube::api::{ListParams, ResourceExt};
-use orlop_plugin_set::chunks::CHUNKS;
+use orlop_client::Api;
+use orlop_plugin_api::{PluginChunk, PluginRevision, StoredSource};
 use orlop_plugin_set::interpreter::{self, InterpreterError, Language, Packed};
-use orlop_plugin_set::object::PLUGINS;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ pub async fn upload(
         bail!(not_found(digest, "neither this binary nor your cache"))
     };
 
-    upload::upload(connect.await?.client, &packed.chunks).await
+    upload::upload(&connect.await?.client, &packed.chunks).await
 }
 
 /// Returns an interpreter of this host, or else of the cluster.
@@ -51,7 +51,7 @@ pub async fn find_anywhere(
     }
 
     let session = connect.await.with_context(|| format!("{digest} is not in this binary or your cache"))?;
-    interpreter::download(&session.api_client, digest).await.map_err(|error| match error {
+    interpreter::download(&session.client, digest).await.map_err(|error| match error {
         InterpreterError::Missing(_) => {
             anyhow!(not_found(digest, "neither this binary, your cache nor the cluster"))
         }
@@ -102,19 +102,17 @@ async fn add_cluster(
     connect: impl Future<Output = Result<Session>>,
 ) -> Result<()> {
     let session = connect.await?;
-    for (kind, resource) in [("Plugin", &*PLUGINS.resource), ("PluginRevision", "pluginrevisions")] {
-        for object in api(session.client.clone(), kind, resource).list(&ListParams::default()).await? {
-            let digest = field(&object, "/spec/source/program/interpreter");
-            let digest = match interpreter::name::language(&digest) {
-                Some(_) => object.annotations().get(&interpreter::name::annotation(&digest)).cloned(),
-                None => Some(digest).filter(|digest| !digest.is_empty()),
-            };
-            let Some(digest) = digest else { continue };
+    let mut add = |plugin: &str, digest: Option<String>| {
+        let Some(digest) = digest else { return };
+        let entry = entries.entry(digest.clone()).or_insert_with(|| Entry { digest, ..Entry::default() });
+        entry.plugins.insert(plugin.to_owned());
+    };
 
-            let plugin = if kind == "Plugin" { object.name_any() } else { field(&object, "/spec/plugin") };
-            let entry = entries.entry(digest.clone()).or_insert_with(|| Entry { digest, ..Entry::default() });
-            entry.plugins.insert(plugin);
-        }
+    for plugin in session.plugins().list().await? {
+        add(plugin.name(), interpreter_of(&plugin.metadata, &plugin.spec.source));
+    }
+    for revision in Api::<PluginRevision>::all(&session.client).list().await? {
+        add(&revision.spec.plugin, interpreter_of(&revision.metadata, &revision.spec.source));
     }
 
     for entry in entries.values_mut() {
@@ -123,8 +121,17 @@ async fn add_cluster(
     Ok(())
 }
 
+/// Returns the digest of a program's interpreter. If the program has only its name, an annotation records the build.
+fn interpreter_of(metadata: &ObjectMeta, source: &StoredSource) -> Option<String> {
+    let named = &source.program.as_ref()?.interpreter;
+    match interpreter::name::language(named) {
+        Some(_) => metadata.annotation(&interpreter::name::annotation(named)).map(str::to_owned),
+        None => Some(named.clone()).filter(|digest| !digest.is_empty()),
+    }
+}
+
 async fn state(session: &Session, digest: &str) -> Result<&'static str> {
-    let names = match interpreter::chunk_names(&session.api_client, digest).await {
+    let names = match interpreter::chunk_names(&session.client, digest).await {
         Ok(names) => names,
         Err(InterpreterError::Missing(_)) => return Ok("missing"),
         Err(InterpreterError::Digest(_) | InterpreterError::Name(_) | InterpreterError::NotAnIndex(_)) => {
@@ -133,9 +140,10 @@ async fn state(session: &Session, digest: &str) -> Result<&'static str> {
         Err(error) => return Err(error.into()),
     };
 
-    let chunks = api(session.client.clone(), "PluginChunk", &CHUNKS.resource);
+    let metadata = session.client.metadata_only();
+    let chunks = Api::<PluginChunk>::all(&metadata).undecoded();
     for name in names {
-        if chunks.get_metadata_opt(&name).await?.is_none() {
+        if chunks.get_opt(&name).await?.is_none() {
             return Ok("incomplete");
         }
     }

@@ -1,6 +1,6 @@
 //! Finds the resources of a manifest's kinds, so that permissions can name them.
 
-use crate::api::discover_group;
+use crate::discovery;
 use anyhow::{Context, Result};
 use orlop_client::{ApiClient, HttpsClient};
 use orlop_plugin::Manifest;
@@ -19,16 +19,16 @@ pub(crate) async fn resolve(client: &HttpsClient, declared: &Manifest) -> Result
 
 /// Replaces the kinds in `spec.grants` with their resources, which `status.needs` names.
 pub(crate) async fn resolve_grants(
-    client: &kube::Client,
+    client: &HttpsClient,
     mut grants: Vec<Permission>,
 ) -> Result<Vec<Permission>> {
     for grant in &mut grants {
         let [group] = grant.api_groups.as_slice() else { continue };
         for name in grant.resources.iter_mut().filter(|name| name.contains(char::is_uppercase)) {
             let (kind, subresource) = name.split_at(name.find('/').unwrap_or(name.len()));
-            let served = discover_group(client, group).await?;
-            if let Some((resource, _)) = served.iter().find(|(resource, _)| resource.kind == kind) {
-                *name = format!("{}{subresource}", resource.plural);
+            let served = discovery::of_group(client, group).await?;
+            if let Some(resource) = served.iter().find(|resource| resource.kind == kind) {
+                *name = format!("{}{subresource}", resource.gvr.resource);
             }
         }
     }

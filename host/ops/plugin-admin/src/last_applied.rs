@@ -4,46 +4,64 @@
 //! kubectl computes removals from the keys alone, so the record has empty values: it holds no module and no secret.
 
 use crate::Progress;
-use crate::spec::new_object;
+use crate::draft::Draft;
+use orlop_types::prelude::*;
+use orlop_types::resources::PLUGINS;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Adds to the record of `object` the fields that are `stated`, or that differ from `before`.
-pub(crate) fn record(object: &mut Value, before: &Value, stated: &Value, progress: &dyn Progress) {
-    let previous = match before["metadata"]["annotations"][LAST_APPLIED].as_str().map(serde_json::from_str) {
+/// The parts of the annotation that are kept.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Record {
+    metadata: Option<RecordMetadata>,
+    spec: Value,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct RecordMetadata {
+    annotations: Value,
+    #[serde(flatten)]
+    other: Map<String, Value>,
+}
+
+/// Adds to the record of `draft` the fields that are `stated`, or that differ from `before`.
+pub(crate) fn record(draft: &mut Draft, before: &Draft, stated: &Draft, progress: &dyn Progress) {
+    let previous = match before.annotation(LAST_APPLIED).map(serde_json::from_str) {
         Some(Ok(previous)) => previous,
         Some(Err(error)) => {
             progress.warning(&format!(
                 "replacing the annotation {LAST_APPLIED}, which is not valid JSON: {error}"
             ));
-            Value::Null
+            Record::default()
         }
-        None => Value::Null,
+        None => Record::default(),
     };
 
-    let fields = |section: &str| {
+    let fields = |section: fn(&Draft) -> Value, recorded: &Value| {
+        let [now, before, stated] = [&*draft, before, stated].map(section);
         let mut fields = Map::new();
-        for (key, value) in object.pointer(section).and_then(Value::as_object).into_iter().flatten() {
-            let is_set = field(stated, section, key).is_some() || field(before, section, key) != Some(value);
-            let recorded = if is_set { Some(value) } else { field(&previous, section, key) };
+        for (key, value) in now.as_object().into_iter().flatten() {
+            let is_set = stated.get(key).is_some() || before.get(key) != Some(value);
+            let recorded = if is_set { Some(value) } else { recorded.get(key) };
             fields.extend(recorded.map(|value| (key.clone(), emptied(value))));
         }
         Value::Object(fields)
     };
 
-    let mut record = new_object(object["metadata"]["name"].as_str().unwrap_or_default());
-    if previous["metadata"].is_object() {
-        record["metadata"] = previous["metadata"].clone();
-    }
-    record["metadata"]["annotations"] = fields("/metadata/annotations");
-    record["spec"] = fields("/spec");
+    let mut metadata = previous.metadata.unwrap_or_else(|| RecordMetadata {
+        other: Map::from_iter([("name".to_owned(), draft.name().into())]),
+        ..RecordMetadata::default()
+    });
+    metadata.annotations = fields(|draft| json!(draft.metadata.annotations), &metadata.annotations);
+    let spec = fields(|draft| draft.spec.to_value(), &previous.spec);
 
-    object["metadata"]["annotations"][LAST_APPLIED] = record.to_string().into();
-}
-
-fn field<'a>(object: &'a Value, section: &str, key: &str) -> Option<&'a Value> {
-    object.pointer(section)?.get(key)
+    let record =
+        json!({ "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "metadata": metadata, "spec": spec });
+    draft.annotate(LAST_APPLIED, &record.to_string());
 }
 
 /// Returns a value with the same keys and types. kubectl replaces the lists of a Plugin as a whole.
@@ -74,9 +92,12 @@ mod tests {
         object["spec"]["namespaces"] = json!(["a"]);
         object["metadata"]["annotations"]["module"] = json!("large");
 
+        let [mut object, before, stated] =
+            [object, before, stated].map(|it| Draft::from_manifest(&it).unwrap());
+
         record(&mut object, &before, &stated, &crate::progress::Silent);
 
-        let text = object["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap();
+        let text = object.annotation(LAST_APPLIED).unwrap();
         let recorded: Value = serde_json::from_str(text).unwrap();
         assert_eq!(recorded["metadata"], json!({ "name": "door", "annotations": { "module": "" } }));
         assert_eq!(

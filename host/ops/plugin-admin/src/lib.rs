@@ -5,10 +5,12 @@
 //! inputs, or checks its input first, it takes a future `connect`. Nothing here prints or prompts: an operation returns
 //! values, and reports its steps to a [`Progress`].
 //!
+//! Most operations have the same steps. [`lookup`] reads the Plugin, the operation changes its spec, and [`cluster`] writes
+//! that and waits until the status shows the result. With `orlop attach`, [`rbac`] also writes the plugin's roles.
+//!
 //! Building and testing a plugin belong to `orlop-plugin-tools`.
 #![forbid(unsafe_code)]
 
-pub mod api;
 pub mod apply;
 pub mod attached;
 pub mod audit;
@@ -17,6 +19,8 @@ pub mod catalog;
 pub mod cluster;
 pub mod delegation;
 pub mod delete;
+mod discovery;
+mod draft;
 pub mod dry_run;
 pub mod endpoints;
 mod error;
@@ -24,6 +28,7 @@ pub mod finalizers;
 pub mod interpreters;
 mod kinds;
 pub mod last_applied;
+pub mod lookup;
 pub mod module;
 pub mod permissions;
 pub mod profiles;
@@ -38,8 +43,9 @@ pub mod status;
 pub mod stranded;
 pub mod streams;
 mod upload;
+mod waiting;
 pub mod watch;
 
-pub use error::format_error;
+pub use error::{format_error, skip_if_forbidden};
 pub use progress::{Progress, Verdict};
 pub use session::{Environment, Session};

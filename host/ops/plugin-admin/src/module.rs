@@ -39,7 +39,7 @@ pub(crate) async fn fetch(
     let wasm = if let Some(text) = &spec.source.inline {
         unpack_text(text)?
     } else if spec.source.has_chunks() {
-        spec.source.assemble(&connect.await?.api_client).await?
+        spec.source.assemble(&connect.await?.client).await?
     } else if let Some(image) = &spec.source.image {
         registry::pull(&format!("oci://{}", image.trim_start_matches("oci://"))).await?.0
     } else if let Some((_, wasm)) =

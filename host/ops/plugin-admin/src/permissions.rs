@@ -1,16 +1,19 @@
 //! Finds and grants the permissions that a plugin lacks.
 
-use crate::api::{discover, get, items, namespaces, number};
 use crate::cluster::{TIMEOUT, patch, wait};
 use crate::delegation::{BindOptions, covers_any_role, without_any_role};
+use crate::lookup::get;
 use crate::rbac::{self, Revisions};
-use crate::{Session, Verdict};
-use anyhow::{Context, Result, ensure};
-use kube::core::DynamicObject;
-use kube::discovery::Scope;
+use crate::{Session, Verdict, discovery};
+use anyhow::{Context, Result, bail, ensure};
 use orlop_apimachinery::UserInfo;
+use orlop_client::{Api, HttpsClient};
 use orlop_plugin::manifest::Permission;
+use orlop_plugin_api::Plugin;
 use orlop_plugin_set::access;
+use orlop_types::authorization::v1::{SelfSubjectAccessReview, SubjectAccessReview};
+use orlop_types::prelude::*;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// Formats a rule, such as `list, watch deployments.apps`.
@@ -28,9 +31,23 @@ pub fn format_rule(rule: &Permission) -> String {
     text
 }
 
-/// Parses a list of rules in a Plugin.
-pub(crate) fn rules(plugin: &DynamicObject, pointer: &str) -> serde_json::Result<Vec<Permission>> {
-    serde_json::from_value(items(plugin, pointer).into())
+/// Parses `spec.grants`.
+pub(crate) fn granted(plugin: &Plugin) -> serde_json::Result<Vec<Permission>> {
+    rules(plugin.spec.grants.as_ref())
+}
+
+/// Parses `status.needs`.
+pub fn needed(plugin: &Plugin) -> serde_json::Result<Vec<Permission>> {
+    rules(plugin.status.needs.as_ref())
+}
+
+fn rules(list: Option<&Value>) -> serde_json::Result<Vec<Permission>> {
+    list.and_then(Value::as_array).into_iter().flatten().map(Permission::deserialize).collect()
+}
+
+/// Returns the namespaces to which a Plugin is confined, if it is.
+pub(crate) fn namespaces(plugin: &Plugin) -> Option<Vec<&str>> {
+    Some(plugin.spec.namespaces()?.iter().map(String::as_str).collect())
 }
 
 fn pairs(rule: &Permission) -> impl Iterator<Item = (&String, &String)> {
@@ -43,8 +60,8 @@ fn object_names(rule: &Permission) -> impl Iterator<Item = &str> {
 }
 
 /// Returns `spec.grants` with more rules added.
-pub(crate) fn joined(grants: &Value, more: &[Permission]) -> Value {
-    let mut all = grants.as_array().cloned().unwrap_or_default();
+pub(crate) fn joined(grants: Option<&Value>, more: &[Permission]) -> Value {
+    let mut all = grants.and_then(Value::as_array).cloned().unwrap_or_default();
     for rule in more.iter().map(|rule| json!(rule)) {
         if !all.contains(&rule) {
             all.push(rule);
@@ -74,7 +91,7 @@ enum Reach {
     BeyondGrants,
 }
 
-async fn reach(client: &kube::Client, rule: &Permission, is_confined: bool) -> Result<Reach> {
+async fn reach(client: &HttpsClient, rule: &Permission, is_confined: bool) -> Result<Reach> {
     if !is_confined || *rule == access::crd_permission() {
         return Ok(Reach::Cluster);
     }
@@ -87,7 +104,8 @@ async fn reach(client: &kube::Client, rule: &Permission, is_confined: bool) -> R
     let is_read = rule.verbs.iter().all(|verb| matches!(verb.as_str(), "get" | "list" | "watch"));
     for (group, resource) in pairs(rule) {
         let plural = resource.split('/').next().unwrap_or_default();
-        let is_cluster_scoped = matches!(discover(client, group, plural).await?, Some((_, Scope::Cluster)));
+        let is_cluster_scoped =
+            discovery::find(client, group, plural).await?.is_some_and(|found| !found.is_namespaced);
         if is_cluster_scoped && !(is_read && access::is_namespaces(group, plural)) {
             return Ok(Reach::BeyondGrants);
         }
@@ -163,12 +181,12 @@ pub(crate) struct Missing {
     pub(crate) any_role: Vec<Permission>,
 }
 
-pub(crate) async fn missing(client: kube::Client, name: &str, plugin: &DynamicObject) -> Result<Missing> {
-    let needs = rules(plugin, "/status/needs")?;
-    let mut missing = lacking(client.clone(), name, plugin, &without_any_role(needs.clone())).await?;
+pub(crate) async fn missing(client: &HttpsClient, name: &str, plugin: &Plugin) -> Result<Missing> {
+    let needs = needed(plugin)?;
+    let mut missing = lacking(client, name, plugin, &without_any_role(needs.clone())).await?;
 
     let names_roles = |rule: &Permission| rule.verbs == ["bind"] && !rule.resource_names.is_empty();
-    if !rules(plugin, "/spec/grants")?.iter().any(names_roles) {
+    if !granted(plugin)?.iter().any(names_roles) {
         let wide: Vec<_> = needs.into_iter().filter(covers_any_role).collect();
         missing.any_role = lacking(client, name, plugin, &wide).await?.grantable;
         missing.any_role.retain(covers_any_role);
@@ -182,19 +200,14 @@ pub(crate) async fn missing(client: kube::Client, name: &str, plugin: &DynamicOb
 }
 
 /// Returns the part of `needs` that the plugin lacks.
-async fn lacking(
-    client: kube::Client,
-    name: &str,
-    plugin: &DynamicObject,
-    needs: &[Permission],
-) -> Result<Missing> {
+async fn lacking(client: &HttpsClient, name: &str, plugin: &Plugin, needs: &[Permission]) -> Result<Missing> {
     let user = UserInfo::plugin(name);
-    let grants = crate::kinds::resolve_grants(&client, rules(plugin, "/spec/grants")?).await?;
+    let grants = crate::kinds::resolve_grants(client, granted(plugin)?).await?;
     let namespaces = namespaces(plugin);
 
     let mut missing = Missing::default();
     for mut rule in split(needs) {
-        let reach = reach(&client, &rule, namespaces.is_some()).await?;
+        let reach = reach(client, &rule, namespaces.is_some()).await?;
         let applies = |grant: &[String], group: &String| match reach {
             Reach::BeyondGrants => false,
             Reach::Cluster if namespaces.is_some() => grant.contains(group),
@@ -215,7 +228,7 @@ async fn lacking(
         rule.verbs = rule.verbs.iter().filter(|verb| !is_granted(verb)).cloned().collect();
 
         let places = namespaces.as_deref().filter(|_| accepts_role_bindings).unwrap_or(&[""]);
-        rule.verbs = denied_verbs(&client, Some(&user), &rule, places).await?;
+        rule.verbs = denied_verbs(client, Some(&user), &rule, places).await?;
         match reach {
             _ if rule.verbs.is_empty() => {}
             Reach::BeyondGrants => missing.cluster_scoped.push(rule),
@@ -227,7 +240,7 @@ async fn lacking(
 
 /// Returns the verbs of a rule for one resource that `user`, or else the caller, lacks in any of the namespaces.
 async fn denied_verbs(
-    client: &kube::Client,
+    client: &HttpsClient,
     user: Option<&UserInfo>,
     rule: &Permission,
     namespaces: &[&str],
@@ -258,41 +271,40 @@ async fn denied_verbs(
     Ok(denied)
 }
 
-pub(crate) async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
-    let (kind, mut spec) = match user {
-        Some(user) => ("SubjectAccessReview", json!({ "user": user.name, "groups": user.groups })),
-        None => ("SelfSubjectAccessReview", json!({})),
-    };
-    spec["resourceAttributes"] = attributes;
+pub(crate) async fn may(client: &HttpsClient, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
+    let request = |kind: &str, spec: Value| json!({ "apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec });
 
-    let review = json!({ "apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec });
-    let request = http::Request::post(format!("/apis/authorization.k8s.io/v1/{}s", kind.to_lowercase()))
-        .header(http::header::CONTENT_TYPE, "application/json");
-    Ok(client.request::<Value>(request.body(serde_json::to_vec(&review)?)?).await?["status"]["allowed"]
-        == true)
+    let Some(user) = user else {
+        let request = request("SelfSubjectAccessReview", json!({ "resourceAttributes": attributes }));
+        return Ok(Api::<SelfSubjectAccessReview>::all(client).review(&request).await?.status().allowed);
+    };
+    let spec = json!({ "user": user.name, "groups": user.groups, "resourceAttributes": attributes });
+    Ok(Api::<SubjectAccessReview>::all(client)
+        .review(&request("SubjectAccessReview", spec))
+        .await?
+        .status()
+        .allowed)
 }
 
 /// A pinned revision keeps its recorded grants, so `spec.grants` would have no effect.
-fn ensure_unpinned(name: &str, plugin: &DynamicObject) -> Result<()> {
-    let pinned = number(plugin, "/spec/revision");
-    ensure!(
-        pinned == 0,
+fn ensure_unpinned(name: &str, plugin: &Plugin) -> Result<()> {
+    let Some(pinned) = plugin.spec.pinned() else { return Ok(()) };
+    bail!(
         "plugin.orlop.dev/{name} is pinned to revision {pinned}, whose grants cannot change; bind a role to the user \
          system:plugin:{name}, or run `orlop plugin rollback {name} --undo` first"
-    );
-    Ok(())
+    )
 }
 
 pub(crate) async fn grant(session: &Session, name: &str, roles: &BindOptions) -> Result<Verdict> {
     let progress = session.progress();
     let plugin = get(session, name).await?;
-    let needs = rules(&plugin, "/status/needs")?;
-    let granted = rules(&plugin, "/spec/grants")?;
+    let needs = needed(&plugin)?;
+    let granted = granted(&plugin)?;
     roles.note_omission(&needs, &granted, progress);
 
     let selected = roles.select(needs)?;
     let Missing { grantable: mut missing, cluster_scoped, .. } =
-        lacking(session.client.clone(), name, &plugin, &selected).await?;
+        lacking(&session.client, name, &plugin, &selected).await?;
     ensure!(
         cluster_scoped.is_empty(),
         "plugin.orlop.dev/{name} is confined to namespaces; first give the user system:plugin:{name} a \
@@ -314,7 +326,7 @@ pub(crate) async fn grant(session: &Session, name: &str, roles: &BindOptions) ->
     let missing = without_denied_delegations(session, missing, namespaces(&plugin).as_deref()).await?;
     if missing.is_empty() {
         if rbac::write(session, name, Revisions::InUse).await? || rbac::is_lacking(&plugin) {
-            let generation = plugin.metadata.generation.unwrap_or(0);
+            let generation = plugin.generation();
             rbac::wait_until_noticed(session, name, generation, TIMEOUT).await?;
             return wait(session, name, generation, TIMEOUT, |_| true).await;
         }
@@ -323,8 +335,8 @@ pub(crate) async fn grant(session: &Session, name: &str, roles: &BindOptions) ->
     }
 
     ensure_unpinned(name, &plugin)?;
-    let kept = narrowed.map_or_else(|| plugin.data["spec"]["grants"].clone(), |rules| json!(rules));
-    let generation = patch(session, name, json!({ "grants": joined(&kept, &missing) })).await?;
+    let kept = narrowed.map(|rules| json!(rules)).or(plugin.spec.grants);
+    let generation = patch(session, name, json!({ "grants": joined(kept.as_ref(), &missing) })).await?;
     missing.iter().for_each(|rule| progress.result(&format!("granted: {}", format_rule(rule))));
     if rbac::write_or_note(session, name, Revisions::InUse).await {
         rbac::wait_until_noticed(session, name, generation, TIMEOUT).await?;
@@ -340,7 +352,7 @@ mod tests {
     fn a_pinned_revision_gets_no_grants() {
         for (revision, is_allowed) in [(Value::Null, true), (json!(0), true), (json!(1), false)] {
             let plugin = json!({"metadata": {}, "spec": {"revision": revision}});
-            assert_eq!(ensure_unpinned("a", &serde_json::from_value(plugin).unwrap()).is_ok(), is_allowed);
+            assert_eq!(ensure_unpinned("a", &Plugin::from_manifest(&plugin).unwrap()).is_ok(), is_allowed);
         }
     }
 }

@@ -1,16 +1,18 @@
 //! Enables and disables a plugin in a SchedulerProfile, and waits for the scheduler to accept that.
 
-use crate::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, condition, field, find, items, number, until};
-use crate::cluster::TIMEOUT;
-use crate::{Session, Verdict, attached};
+use crate::cluster::{MAX_ATTEMPTS, TIMEOUT};
+use crate::session::FIELD_MANAGER;
+use crate::waiting::until;
+use crate::{Session, Verdict, attached, lookup};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{Api, DeleteParams, ListParams, PostParams, Preconditions, ResourceExt};
-use kube::core::DynamicObject;
+use orlop_apimachinery::Reason;
 use orlop_attach::installation::SCHEDULER_NAME;
-use orlop_plugin_set::trial::INPUTS_HANDLED;
-use orlop_scheduler::config::{DEFAULT_PLUGINS, Remark, RemarkReason};
+use orlop_client::{Api, DeleteOptions, HttpsClient};
+use orlop_plugin_api::{ConditionType, Plugin, RemarkReason, SchedulerProfile};
+use orlop_scheduler::config::DEFAULT_PLUGINS;
 use orlop_scheduler::profile_spec;
-use serde::Deserialize;
+use orlop_types::ConditionStatus;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -41,22 +43,21 @@ pub async fn disable(session: &Session, name: &str, profile: Option<&str>) -> Re
 }
 
 /// Removes every mention of a plugin from the SchedulerProfiles, and returns the names of those that had one.
-pub(crate) async fn remove_everywhere(client: kube::Client, plugin: &str) -> Result<Vec<String>> {
+pub(crate) async fn remove_everywhere(client: &HttpsClient, plugin: &str) -> Result<Vec<String>> {
     // A default plugin of this name would be enabled by removing the entry that disables it.
     if DEFAULT_PLUGINS.iter().any(|(default, _)| *default == plugin) {
         return Ok(Vec::new());
     }
+
     let remove = |spec: &mut Value| profile_spec::disable(spec, plugin);
-    let profiles = api(client, "SchedulerProfile", "schedulerprofiles");
+    let profiles = Api::<SchedulerProfile>::all(client);
     let mut changed = Vec::new();
-    for profile in
-        profiles.list(&ListParams::default()).await.context("cannot list the scheduler profiles")?
-    {
-        let mut spec = profile.data["spec"].clone();
+    for profile in profiles.list().await.context("cannot list the scheduler profiles")? {
+        let mut spec = profile.spec.clone();
         remove(&mut spec);
-        if let Some(name) = profile.metadata.name.filter(|_| spec != profile.data["spec"]) {
-            write(&profiles, &name, &remove).await?;
-            changed.push(name);
+        if spec != profile.spec {
+            write(profiles, profile.name(), &remove).await?;
+            changed.push(profile.name().to_owned());
         }
     }
     Ok(changed)
@@ -69,14 +70,11 @@ async fn change(
     enables: bool,
     edit: &(dyn Fn(&mut Value, &str) + Sync),
 ) -> Result<Verdict> {
-    let all =
-        session.plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
-    let found = find(&all.items, name);
-    let plugin =
-        found.with_context(|| format!("plugin.orlop.dev/{name} does not exist; see `orlop plugin list`"))?;
-    let (object, plugin_name) =
-        (plugin.metadata.name.as_deref().unwrap_or(name), field(plugin, "/status/plugin"));
-    match &*field(plugin, "/status/kind") {
+    let all = lookup::all(session).await?;
+    let plugin = lookup::find(&all, name).with_context(|| lookup::does_not_exist(name))?;
+    let object = plugin.name();
+    let plugin_name = &plugin.status.plugin;
+    match plugin.status.kind.as_str() {
         "scheduler" => {}
         "" if !enables => {}
         "" => bail!("plugin.orlop.dev/{object} is not running; see `orlop plugin status {object}`"),
@@ -97,7 +95,7 @@ async fn change(
     );
 
     // The profile may call the plugin by the name of its object.
-    let is_taken = all.iter().any(|other| field(other, "/status/plugin") == object);
+    let is_taken = all.iter().any(|other| other.status.plugin == object);
     let alias = (!is_taken && !plugin_name.is_empty()).then(|| (object.to_owned(), plugin_name.clone()));
     let aliases = alias.into_iter().collect();
     let edit = |spec: &mut Value, name: &str| {
@@ -118,78 +116,83 @@ async fn change(
 /// Edits a plugin's entry in a profile, and waits for the scheduler. A rejected edit is reported and undone.
 pub(crate) async fn edit_and_wait(
     session: &Session,
-    plugin: &DynamicObject,
+    plugin: &Plugin,
     profile: &str,
     enables: bool,
     edit: &(dyn Fn(&mut Value, &str) + Sync),
 ) -> Result<Verdict> {
     let progress = session.progress();
-    let plugin_name = field(plugin, "/status/plugin");
-    let profiles = api(session.client.clone(), "SchedulerProfile", "schedulerprofiles");
-    let (before, generation) = write(&profiles, profile, &|spec| edit(spec, &plugin_name)).await?;
+    let plugin_name = &plugin.status.plugin;
+    let profiles = Api::<SchedulerProfile>::all(&session.client);
+    let (before, generation) = write(profiles, profile, &|spec| edit(spec, plugin_name)).await?;
     let observed =
-        until(&profiles, profile, TIMEOUT, |p| number(p, "/status/observedGeneration") >= generation).await?;
+        until(profiles, profile, TIMEOUT, |it| it.status.observed_generation >= generation).await?;
     let observed = observed.context("the profile was written, but no scheduler has processed it")?;
-    let message = field(&observed, "/status/conditions/0/message");
-    if field(&observed, "/status/conditions/0/status") != "True" {
+
+    let verdict = observed.status.conditions.first();
+    if verdict.is_none_or(|verdict| verdict.status != ConditionStatus::True) {
+        let message = verdict.map_or("", |verdict| &verdict.message);
         if let Some(before) = before {
-            write(&profiles, profile, &|spec| spec.clone_from(&before)).await?;
+            write(profiles, profile, &|spec| spec.clone_from(&before)).await?;
         } else {
-            let preconditions = Some(Preconditions { uid: observed.uid(), resource_version: None });
-            let params = DeleteParams { preconditions, ..DeleteParams::default() };
-            let deleted = profiles.delete(profile, &params).await;
+            let deleted = profiles.delete_with(profile, &DeleteOptions::if_uid(observed.uid())).await;
             deleted.with_context(|| {
                 format!("cannot delete the profile {profile}, which was rejected: {message}")
             })?;
         }
-        progress.error(&format!("the profile {profile} was rejected: {}", progress.printable(&message)));
+        progress.error(&format!("the profile {profile} was rejected: {}", progress.printable(message)));
         return Ok(Verdict::Failure);
     }
-    let is_as_asked = |p: &DynamicObject| items(p, "/status/profiles").contains(&json!(profile)) == enables;
-    let remarks = Vec::<Remark>::deserialize(&observed.data["status"]["plugins"]).unwrap_or_default();
-    let own = || remarks.iter().filter(|remark| remark.name == plugin_name);
+
+    let is_as_asked =
+        |plugin: &Plugin| plugin.status.profiles.iter().flatten().any(|name| name == profile) == enables;
+    let own = || observed.status.plugins.iter().filter(|remark| remark.name == *plugin_name);
     let is_overruled = own().any(|remark| remark.reason == RemarkReason::Overridden);
-    if is_overruled || until(&session.plugins, &plugin.name_any(), LAG, is_as_asked).await?.is_none() {
+    if is_overruled || until(session.plugins(), plugin.name(), LAG, is_as_asked).await?.is_none() {
         progress.error(&format!(
             "the server's scheduler.yaml takes precedence for {plugin_name} in {profile}; change it there"
         ));
         return Ok(Verdict::Failure);
     }
+
     for remark in own().filter(|remark| remark.reason == RemarkReason::NotCalled) {
         progress.warning(&remark.message);
     }
-    if let Some(failures) = condition(&observed, INPUTS_HANDLED).and_then(|c| c["message"].as_str()) {
-        progress.warning(&progress.printable(failures));
+    if let Some(failures) = observed.status.find(&ConditionType::InputsHandled) {
+        progress.warning(&progress.printable(&failures.message));
     }
     Ok(Verdict::Success)
 }
 
 /// Edits or creates a profile, and returns its previous spec, if it existed, and its new generation.
 async fn write(
-    profiles: &Api<DynamicObject>,
+    profiles: Api<'_, SchedulerProfile>,
     name: &str,
     edit: &(dyn Fn(&mut Value) + Sync),
 ) -> Result<(Option<Value>, i64)> {
-    let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
+    // The object is edited as JSON, because it must keep the settings that this release does not know.
+    let profiles = profiles.with_field_manager(FIELD_MANAGER).undecoded();
     let new = json!({ "apiVersion": "orlop.dev/v1", "kind": "SchedulerProfile", "metadata": { "name": name }, "spec": {} });
+
     for _ in 0..MAX_ATTEMPTS {
-        let mut object =
-            profiles.get_opt(name).await?.map_or_else(|| serde_json::from_value(new.clone()), Ok)?;
-        let before = object.data["spec"].clone();
-        let maps = [&before["plugins"], &before["plugins"]["multiPoint"]];
+        let existing = profiles.get_opt(name).await?;
+        let mut object = existing.as_ref().map_or_else(|| new.clone(), |existing| existing.to_value());
+        let spec = &mut object["spec"];
+        let before = spec.clone();
+        let plugins = &before["plugins"];
         ensure!(
-            maps.iter().all(|map| map.is_object() || map.is_null()),
+            [plugins, &plugins["multiPoint"]].iter().all(|map| map.is_object() || map.is_null()),
             "spec.plugins is malformed; fix it with `kubectl edit schedulerprofile {name}`"
         );
-        let before = object.metadata.uid.is_some().then_some(before);
-        edit(&mut object.data["spec"]);
-        let written = match object.metadata.uid {
-            Some(_) => profiles.replace(name, &params, &object).await,
-            None => profiles.create(&params, &object).await,
+
+        edit(spec);
+        let written = match existing {
+            Some(_) => profiles.replace(name, &object).await,
+            None => profiles.create(&object).await,
         };
         match written {
-            Err(kube::Error::Api(status)) if status.code == 409 => {}
-            written => return Ok((before, written?.metadata.generation.unwrap_or(0))),
+            Err(error) if error.is_conflict() || error.is(Reason::AlreadyExists) => {}
+            written => return Ok((existing.map(|_| before), written?.meta().generation)),
         }
     }
     bail!("cannot write the profile {name}: too many conflicting updates")

@@ -1,18 +1,25 @@
 //! Computes and writes the RBAC objects of a plugin in a cluster that `orlop attach` serves.
 
-use crate::api::{condition, field, get, namespaces, number, until};
 use crate::attached::{NOT_ATTACHED, is_attached};
+use crate::lookup::get_object;
+use crate::waiting::until;
 use crate::{Environment, Session, cluster, format_error, kinds, module, permissions};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{DynamicObject, ResourceExt};
 use orlop_apimachinery::{Object, Reason, UserInfo};
 use orlop_attach::Installation;
 use orlop_attach::grants::{OtherRules, PluginRoles, Writer};
 use orlop_attach::identity::grants_group;
 use orlop_attach::installation::DiscoverError;
+use orlop_client::HttpsClient;
 use orlop_plugin::{Inspection, Manifest, manifest_of};
+use orlop_plugin_api::{ConditionType, Plugin};
 use orlop_plugin_set::declarations::Served;
-use orlop_plugin_set::object::{PluginSpec, ROLES_BOUND, unpack_text};
+use orlop_plugin_set::object::{PluginSpec, unpack_text};
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
+use orlop_types::resources::PLUGIN_REVISIONS;
+use orlop_types::{kind, nullable};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,6 +40,31 @@ pub(crate) enum Revisions<'a> {
     InUse,
 }
 
+/// A PluginRevision with its source as it is stored, from which its module can be read.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Recorded {
+    metadata: ObjectMeta,
+    spec: RecordedSpec,
+}
+
+/// It serializes to the part of a Plugin's spec that decides the permissions.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct RecordedSpec {
+    #[serde(skip_serializing)]
+    revision: u64,
+    #[serde(skip_serializing)]
+    module: Option<String>,
+    source: Value,
+    #[serde(deserialize_with = "nullable")]
+    digest: String,
+    grants: Value,
+    audit: Value,
+}
+
+kind!(Recorded, PLUGIN_REVISIONS, metadata);
+
 /// Updates the objects with the caller's credentials, if the cluster needs any. Returns whether one has changed.
 pub(crate) async fn write(session: &Session, name: &str, revisions: Revisions<'_>) -> Result<bool> {
     let progress = session.progress();
@@ -40,14 +72,13 @@ pub(crate) async fn write(session: &Session, name: &str, revisions: Revisions<'_
         return Ok(false);
     }
 
-    let plugin = get(session, name).await?;
+    let plugin = get_object(session, name).await?;
     let roles = roles(session, &plugin, revisions).await?;
     let other_rules =
         if matches!(revisions, Revisions::InUse) { OtherRules::Remove } else { OtherRules::Keep };
     let written = async {
         let host_user = &host_user(session).await?;
-        let writer =
-            Writer { client: &session.api_client, host_user, plugin: &to_object(&plugin)?, other_rules };
+        let writer = Writer { client: &session.client, host_user, plugin: &plugin, other_rules };
         anyhow::Ok(writer.write(&roles).await?)
     };
     let changes = match written.await {
@@ -88,16 +119,17 @@ pub(crate) async fn wait_until_noticed(
     timeout: Duration,
 ) -> Result<()> {
     cluster::settle(session, name, generation, timeout, |_| true).await?;
-    until(&session.plugins, name, RETRY_TIMEOUT, |plugin| !is_lacking(plugin)).await.map(drop)
+    until(session.plugins(), name, RETRY_TIMEOUT, |plugin| !is_lacking(plugin)).await?;
+    Ok(())
 }
 
 /// Whether a replica has reported that the RBAC objects are insufficient.
-pub(crate) fn is_lacking(plugin: &DynamicObject) -> bool {
-    condition(plugin, ROLES_BOUND).is_some()
+pub(crate) fn is_lacking(plugin: &Plugin) -> bool {
+    plugin.status.find(&ConditionType::RolesBound).is_some()
 }
 
 async fn host_user(session: &Session) -> Result<String> {
-    match Installation::discover(&session.api_client).await {
+    match Installation::discover(&session.client).await {
         Err(DiscoverError::Api(error)) if error.is(Reason::Forbidden) => {
             bail!("you may not get the CRD plugins.orlop.dev, which names the host's user")
         }
@@ -105,42 +137,38 @@ async fn host_user(session: &Session) -> Result<String> {
     }
 }
 
-fn to_object(plugin: &DynamicObject) -> Result<Object> {
-    Ok(Object::from_value(&serde_json::to_value(plugin)?)?)
-}
+async fn roles(session: &Session, object: &Object, revisions: Revisions<'_>) -> Result<PluginRoles> {
+    let spec = PluginSpec::of(object)?;
+    let mut roles = PluginRoles::new(object.name(), &spec);
 
-async fn roles(session: &Session, plugin: &DynamicObject, revisions: Revisions<'_>) -> Result<PluginRoles> {
-    let name = plugin.name_any();
-    let spec = PluginSpec::of(&to_object(plugin)?)?;
-    let mut roles = PluginRoles::new(&name, &spec);
-
-    let pinned = number(plugin, "/spec/revision");
+    let pinned = spec.revision.unwrap_or(0);
     let mut numbers = BTreeSet::from([pinned]);
     match revisions {
         Revisions::None => return Ok(roles),
         Revisions::Applied(manifest) => {
-            roles.add(&kinds::resolve(&session.api_client, manifest).await?, &spec)?;
+            roles.add(&kinds::resolve(&session.client, manifest).await?, &spec)?;
             return Ok(roles);
         }
         Revisions::Requested => {}
-        Revisions::InUse => numbers.extend(
-            ["active", "candidate", "standby"].map(|role| number(plugin, &format!("/status/{role}Revision"))),
-        ),
+        Revisions::InUse => {
+            let status = Plugin::decode(object)?.status;
+            numbers.extend(
+                [status.active_revision, status.candidate_revision, status.standby_revision].iter().flatten(),
+            );
+        }
     }
 
-    let mut recorded = cluster::revisions(session, &name).await?;
-    recorded.retain(|revision| {
-        revision.owner_references().iter().any(|owner| Some(&owner.uid) == plugin.metadata.uid.as_ref())
-    });
+    let mut recorded = Vec::new();
+    for (revision, stored) in cluster::revisions(session, object.name()).await? {
+        if revision.owner_references().iter().any(|owner| owner.uid == object.uid()) {
+            recorded.push(Recorded::decode(&stored)?);
+        }
+    }
 
     let mut specs = Vec::from_iter((pinned == 0).then_some(spec));
-    for revision in recorded.iter().filter(|revision| numbers.contains(&number(revision, "/spec/revision"))) {
-        let fields =
-            ["source", "digest", "grants", "audit"].map(|name| (name, revision.data["spec"][name].clone()));
-        specs.push(
-            serde_json::from_value(fields.into_iter().collect())
-                .with_context(|| format!("invalid PluginRevision {}", revision.name_any()))?,
-        );
+    for revision in recorded.iter().filter(|revision| numbers.contains(&revision.spec.revision)) {
+        let spec = serde_json::from_value(json!(revision.spec));
+        specs.push(spec.with_context(|| format!("invalid PluginRevision {}", revision.name()))?);
     }
 
     for spec in specs.iter().filter(|spec| spec.source.builtin.is_none()) {
@@ -148,20 +176,18 @@ async fn roles(session: &Session, plugin: &DynamicObject, revisions: Revisions<'
             Some(program) => Manifest::parse(program.manifest.as_bytes())?,
             None => manifest_of(&find_module(session, spec, &recorded).await?)?,
         };
-        roles.add(&kinds::resolve(&session.api_client, &manifest).await?, spec)?;
+        roles.add(&kinds::resolve(&session.client, &manifest).await?, spec)?;
     }
     Ok(roles)
 }
 
 /// Prefers the copy in a PluginRevision, because a tag can move and a file is on another host.
-async fn find_module(session: &Session, spec: &PluginSpec, recorded: &[DynamicObject]) -> Result<Vec<u8>> {
-    let is_same = |revision: &&DynamicObject| match spec.digest.as_str() {
-        "" => revision.data["spec"]["source"] == json!(spec.source),
-        digest => field(revision, "/spec/digest") == digest,
+async fn find_module(session: &Session, spec: &PluginSpec, recorded: &[Recorded]) -> Result<Vec<u8>> {
+    let is_same = |revision: &&Recorded| match spec.digest.as_str() {
+        "" => revision.spec.source == json!(spec.source),
+        digest => revision.spec.digest == digest,
     };
-    if let Some(text) =
-        recorded.iter().rev().filter(is_same).find_map(|it| it.data["spec"]["module"].as_str())
-    {
+    if let Some(text) = recorded.iter().rev().filter(is_same).find_map(|it| it.spec.module.as_deref()) {
         return Ok(unpack_text(text)?);
     }
 
@@ -172,18 +198,15 @@ async fn find_module(session: &Session, spec: &PluginSpec, recorded: &[DynamicOb
 }
 
 /// Returns the namespaces of a running confined controller that lack its RoleBinding.
-pub(crate) async fn unbound_namespaces<'p>(
-    client: &kube::Client,
-    plugin: &'p DynamicObject,
-) -> Result<Vec<&'p str>> {
-    let confined = namespaces(plugin).filter(|_| field(plugin, "/status/kind") == "controller");
+pub(crate) async fn unbound_namespaces<'p>(client: &HttpsClient, plugin: &'p Plugin) -> Result<Vec<&'p str>> {
+    let confined = permissions::namespaces(plugin).filter(|_| plugin.status.kind == "controller");
     let Some(confined) = confined else { return Ok(Vec::new()) };
     if !is_attached(client).await? {
         return Ok(Vec::new());
     }
 
-    let mut user = UserInfo::plugin(&plugin.name_any());
-    user.groups.push(grants_group(&plugin.name_any()));
+    let mut user = UserInfo::plugin(plugin.name());
+    user.groups.push(grants_group(plugin.name()));
     let mut unbound = Vec::new();
     for namespace in confined {
         let attributes = json!({ "verb": "create", "resource": "events", "namespace": namespace });
@@ -196,7 +219,7 @@ pub(crate) async fn unbound_namespaces<'p>(
 
 /// Returns the roles for a Plugin's spec and for its revisions in use.
 pub async fn roles_in_use(session: &Session, name: &str) -> Result<PluginRoles> {
-    roles(session, &get(session, name).await?, Revisions::InUse).await
+    roles(session, &*get_object(session, name).await?, Revisions::InUse).await
 }
 
 /// Returns the user as which `orlop attach` runs. Fails in an Orlop cluster.

@@ -1,13 +1,13 @@
 //! Keeps the commands from replacing a built-in plugin by accident.
 
-use crate::api::{condition, field, is_built_in};
+use crate::lookup::is_built_in;
 use crate::{Session, attached};
 use anyhow::Result;
-use kube::api::ResourceExt;
-use kube::core::DynamicObject;
 use orlop_plugin::Manifest;
+use orlop_plugin_api::{ConditionType, Plugin};
 use orlop_plugin_set::object::Builtins;
-use orlop_plugin_set::replacement::{Builtin, NameConflict, REPLACES_BUILTIN};
+use orlop_plugin_set::replacement::{Builtin, NameConflict};
+use orlop_types::prelude::*;
 
 /// Returns why the cluster would refuse a module in the object `name`. Writing it would leave the object of the built-in
 /// plugin with a spec that is not in effect.
@@ -20,7 +20,7 @@ pub(crate) async fn conflict(
         return Ok(None);
     };
 
-    let is_refused = match session.plugins.get_opt(name).await? {
+    let is_refused = match session.plugins().get_opt(name).await? {
         Some(plugin) if is_built_in(&plugin) => true,
         // With `orlop attach`, only the cluster knows which built-in plugins it has.
         _ => !attached::is_attached(&session.client).await?,
@@ -38,14 +38,14 @@ pub(crate) fn conflict_with_binary(
 }
 
 /// Returns which built-in plugin the object replaces, as the predicate of a sentence.
-pub fn describe(plugin: &DynamicObject) -> Option<&str> {
-    condition(plugin, REPLACES_BUILTIN)?["message"].as_str()
+pub fn describe(plugin: &Plugin) -> Option<&str> {
+    Some(&plugin.status.find(&ConditionType::ReplacesBuiltin)?.message)
 }
 
 /// Whether the object of a built-in plugin holds a module that is not a replacement for it.
-pub(crate) fn has_conflict(builtins: Builtins, plugin: &DynamicObject) -> bool {
-    let builtin = Builtin::find(builtins, &plugin.name_any());
-    builtin.is_some_and(|builtin| builtin.name != field(plugin, "/status/plugin"))
+pub(crate) fn has_conflict(builtins: Builtins, plugin: &Plugin) -> bool {
+    let builtin = Builtin::find(builtins, plugin.name());
+    builtin.is_some_and(|builtin| builtin.name != plugin.status.plugin)
 }
 
 /// Returns the object names and the manifest names of the built-in plugins.

@@ -1,11 +1,15 @@
 //! What the caller provides to an operation.
 
 use crate::Progress;
-use crate::api::api;
-use kube::api::{Api, DynamicObject};
-use orlop_client::HttpsClient;
-use orlop_plugin_set::object::{Builtins, PLUGINS};
+use orlop_client::{Api, HttpsClient};
+use orlop_plugin_api::Plugin;
+use orlop_plugin_set::object::Builtins;
 use orlop_plugin_tools::interpreters::InterpreterStore;
+
+pub(crate) const FIELD_MANAGER: &str = "orlop-plugin";
+/// The manager of rollbacks and promotions, which must survive a sync. `kubectl apply --server-side` takes over all
+/// fields of [`FIELD_MANAGER`], because that writes the last-applied configuration.
+pub(crate) const REVISION_MANAGER: &str = "orlop-plugin-revisions";
 
 /// What this binary and this host have, and where messages go.
 #[derive(Clone)]
@@ -19,17 +23,17 @@ pub struct Environment {
 #[derive(Clone)]
 pub struct Session {
     pub(crate) environment: Environment,
-    pub(crate) client: kube::Client,
-    /// The same connection, for the host's libraries.
-    pub(crate) api_client: HttpsClient,
-    pub(crate) plugins: Api<DynamicObject>,
+    pub(crate) client: HttpsClient,
 }
 
 impl Session {
     /// Sends no request. [`check`](crate::attached::check) tells whether the cluster has Plugins.
-    pub fn new(environment: Environment, client: kube::Client, api_client: HttpsClient) -> Self {
-        let plugins = api(client.clone(), "Plugin", &PLUGINS.resource);
-        Self { environment, client, api_client, plugins }
+    pub const fn new(environment: Environment, client: HttpsClient) -> Self {
+        Self { environment, client }
+    }
+
+    pub(crate) fn plugins(&self) -> Api<'_, Plugin> {
+        Api::all(&self.client).with_field_manager(FIELD_MANAGER)
     }
 
     pub(crate) fn progress(&self) -> &'static dyn Progress {

@@ -5,6 +5,7 @@
 //! version (its digest, signature, source, pause, promotion and pinned revision) are never kept.
 
 use crate::audit_settings::AuditChange;
+use crate::draft::Draft;
 use crate::{Environment, promotion};
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
@@ -12,13 +13,15 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use orlop_plugin::{Digest, Inspection, Kind};
+use orlop_plugin_api::Unchecked;
+use orlop_plugin_api::annotations::{MODULE, PROMOTED, ROLLBACK, SKIP_TRIAL};
 use orlop_plugin_set::chunks::{self, Chunk};
-use orlop_plugin_set::object::controls::{self, PROMOTED, ROLLBACK, SKIP_TRIAL};
-use orlop_plugin_set::object::{FinalizerPolicy, MODULE, PLUGINS, PluginSpec, Program, check_namespaces};
+use orlop_plugin_set::object::{FinalizerPolicy, PluginSpec, Program, Source, check_namespaces, controls};
 use orlop_plugin_set::program::{self, Parts};
 use orlop_plugin_tools::interpreters::Packed;
 use orlop_plugin_tools::json_file;
 use orlop_plugin_tools::languages::language_of;
+use orlop_types::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -52,7 +55,7 @@ pub enum ModuleLocation {
 /// The value of `spec.source`, and the encoded module if it is embedded.
 #[derive(Debug)]
 pub(crate) struct ResolvedSource {
-    pub(crate) source: Value,
+    pub(crate) source: Source,
     module: Option<String>,
     /// The chunks that must be uploaded.
     pub(crate) chunks: Vec<Chunk>,
@@ -64,15 +67,15 @@ pub(crate) struct ResolvedSource {
 
 impl ResolvedSource {
     /// Returns the source of a program with the name of its interpreter, which is the same on every host.
-    pub(crate) fn portable(&self) -> Option<Value> {
+    pub(crate) fn portable(&self) -> Option<Source> {
         let mut source = self.source.clone();
-        source["program"]["interpreter"] = self.interpreter_name.as_deref()?.into();
+        source.program.as_mut()?.interpreter = self.interpreter_name.clone()?;
         Some(source)
     }
 
     /// Returns the `shadowDigest` of [`Self::portable`]. That of the module would depend on the build.
     pub(crate) fn portable_digest(&self) -> Option<String> {
-        Some(Digest::of(self.portable()?.to_string().as_bytes()).to_string())
+        Some(Digest::of(json!(self.portable()?).to_string().as_bytes()).to_string())
     }
 
     /// Moves an embedded module to chunks if kube-apiserver would reject it.
@@ -84,9 +87,9 @@ impl ResolvedSource {
     }
 
     fn from_chunks(chunks: Vec<Chunk>) -> Self {
-        let names: Vec<_> = chunks.iter().map(|chunk| &chunk.name).collect();
+        let names: Vec<_> = chunks.iter().map(|chunk| chunk.name.clone()).collect();
         Self {
-            source: json!({ "chunks": names }),
+            source: Source { chunks: Some(names), ..Source::default() },
             module: None,
             chunks,
             interpreter: None,
@@ -116,7 +119,7 @@ impl ResolvedSource {
             manifest: manifest.to_owned(),
         };
         Ok(Some(Self {
-            source: json!({ "program": program }),
+            source: Source { program: Some(program), ..Source::default() },
             module: None,
             chunks,
             interpreter: Some(interpreter),
@@ -145,8 +148,8 @@ impl ModuleLocation {
             Self::File(path) if !Path::new(&path).is_absolute() => {
                 bail!("--at {path}: expected the absolute path of the file on the masters")
             }
-            Self::File(path) => elsewhere(json!({ "file": path })),
-            Self::Image(reference) => elsewhere(json!({ "image": reference })),
+            Self::File(path) => elsewhere(Source { file: Some(path), ..Source::default() }),
+            Self::Image(reference) => elsewhere(Source { image: Some(reference), ..Source::default() }),
         })
     }
 }
@@ -204,87 +207,72 @@ pub(crate) struct ApplySettings {
     pub(crate) records_last_applied: bool,
 }
 
-/// Returns a Plugin object without a spec.
-pub(crate) fn new_object(name: &str) -> Value {
-    json!({ "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "metadata": { "name": name } })
-}
-
 /// Writes a module and its settings into a new or existing object.
 pub(crate) fn revise(
-    object: &mut Value,
+    draft: &mut Draft,
     found: &Inspection,
     located: &ResolvedSource,
     settings: &ApplySettings,
 ) {
     let digest = found.digest.to_string();
-    let previous_namespaces = object["spec"]["namespaces"].clone();
+    let previous_namespaces = crate::stranded::namespaces(&draft.spec);
     let is_paused = settings.shadow
-        || promotion::is_paused(object, &digest)
-        || located.portable_digest().is_some_and(|printed| promotion::is_paused(object, &printed));
+        || promotion::is_paused(draft, &digest)
+        || located.portable_digest().is_some_and(|printed| promotion::is_paused(draft, &printed));
 
-    let annotations = &mut object["metadata"]["annotations"];
-    if let Some(annotations) = annotations.as_object_mut() {
-        annotations.retain(|key, _| ![MODULE, PROMOTED, ROLLBACK, DEV_PROJECT].contains(&key.as_str()));
+    for key in [MODULE, PROMOTED, ROLLBACK, DEV_PROJECT] {
+        draft.remove_annotation(key);
     }
     if let Some(module) = &located.module {
-        annotations[MODULE] = module.as_str().into();
+        draft.annotate(MODULE, module);
     }
     if let Some(project) = &settings.dev_project {
-        annotations[DEV_PROJECT] = project.as_str().into();
+        draft.annotate(DEV_PROJECT, project);
     }
 
-    let spec = &mut object["spec"];
-    if let Some(spec) = spec.as_object_mut() {
-        for of_the_version_before in ["digest", "signature", "revision", "enabled", "shadowDigest"] {
-            spec.remove(of_the_version_before);
-        }
-    }
-    spec["kind"] = found.manifest.kind.as_str().into();
-    spec["world"] = found.manifest.world.as_str().into();
+    let spec = &mut draft.spec;
+    spec.kind = Some(found.manifest.kind.as_str().to_owned());
+    spec.world = Some(found.manifest.world.as_str().to_owned());
+    spec.source = Some(json!(located.source));
     // Without a digest, a program can be edited in the object.
-    if located.interpreter.is_none() {
-        spec["digest"] = digest.as_str().into();
-    }
-    spec["source"] = located.source.clone();
+    spec.digest = located.interpreter.is_none().then(|| digest.clone());
+    spec.signature.clone_from(&settings.signature);
+    spec.shadow_digest = is_paused.then_some(digest);
+    spec.revision = None;
+    spec.enabled = None;
+
     match &settings.confinement {
         Confinement::Keep => {}
-        Confinement::Remove => drop(spec.as_object_mut().and_then(|spec| spec.remove("namespaces"))),
-        Confinement::Set(namespaces) => spec["namespaces"] = json!(namespaces),
-    }
-    if let Some(signature) = &settings.signature {
-        spec["signature"] = signature.as_str().into();
+        Confinement::Remove => spec.namespaces = None,
+        Confinement::Set(names) => spec.namespaces = Some(Unchecked::Valid(names.iter().cloned().collect())),
     }
     if let Some(config) = &settings.config {
-        spec["config"] = config.clone();
+        spec.config = Some(config.clone());
     }
     if let Some(narrowed) = &settings.narrowed_grants {
-        spec["grants"] = json!(narrowed);
+        spec.grants = Some(json!(narrowed));
     }
     // A printed program states even empty grants, and syncing it must not create another revision.
-    if !settings.grants.is_empty() || spec["source"]["program"].is_object() {
-        spec["grants"] = crate::permissions::joined(&spec["grants"], &settings.grants);
+    if !settings.grants.is_empty() || located.source.program.is_some() {
+        spec.grants = Some(crate::permissions::joined(spec.grants.as_ref(), &settings.grants));
     }
     settings.endpoints.apply(spec);
     settings.audit.apply(spec);
-    if is_paused {
-        spec["shadowDigest"] = digest.into();
-    }
 
-    crate::stranded::revise(object, &found.manifest, settings.finalizers, &previous_namespaces);
-    revise_waiver(object, found, settings.skip_trial);
+    crate::stranded::revise(draft, &found.manifest, settings.finalizers, &previous_namespaces);
+    revise_waiver(draft, found, settings.skip_trial);
 }
 
 /// Sets the annotation that skips the trial of this revision, or removes that of another revision.
-fn revise_waiver(object: &mut Value, found: &Inspection, skip_trial: bool) {
+fn revise_waiver(draft: &mut Draft, found: &Inspection, skip_trial: bool) {
     // The cluster refuses an invalid spec before its trial.
-    let Ok(spec) = PluginSpec::deserialize(&object["spec"]) else { return };
+    let Ok(spec) = PluginSpec::deserialize(&draft.spec.to_value()) else { return };
     let waiver = controls::waiver(found.digest, &spec);
 
-    let annotations = &mut object["metadata"]["annotations"];
     if skip_trial {
-        annotations[SKIP_TRIAL] = waiver.into();
-    } else if let Some(annotations) = annotations.as_object_mut() {
-        annotations.retain(|key, value| key != SKIP_TRIAL || *value == waiver);
+        draft.annotate(SKIP_TRIAL, &waiver);
+    } else if draft.annotation(SKIP_TRIAL) != Some(&waiver) {
+        draft.remove_annotation(SKIP_TRIAL);
     }
 }
 
@@ -356,7 +344,7 @@ fn in_cluster(wasm: &[u8]) -> Result<ResolvedSource> {
         if text.len() <= MAX_INLINE {
             // The module goes into an annotation, which `kubectl describe` truncates.
             return Ok(ResolvedSource {
-                source: json!({ "inline": "" }),
+                source: Source { inline: Some(String::new()), ..Source::default() },
                 module: Some(text),
                 chunks: Vec::new(),
                 interpreter: None,
@@ -396,7 +384,9 @@ mod tests {
     fn applied(object: &mut Value, place: ModuleLocation, settings: &ApplySettings) -> PluginSpec {
         let wasm = module();
         let found = orlop_plugin::inspect(&wasm).unwrap();
-        revise(object, &found, &place.locate(&environment(), &wasm).unwrap(), settings);
+        let mut draft = Draft::from_manifest(object).unwrap();
+        revise(&mut draft, &found, &place.locate(&environment(), &wasm).unwrap(), settings);
+        *object = draft.to_manifest();
         let spec = PluginSpec::of(&Object::from_value(object).unwrap()).unwrap();
         assert_eq!(spec.digest, found.digest.to_string());
         spec
@@ -523,7 +513,7 @@ mod tests {
         .collect();
         let located = in_cluster(&noise).unwrap();
         assert_eq!((located.chunks.len(), located.module), (2, None));
-        assert_eq!(located.source["chunks"][1], located.chunks[1].name);
+        assert_eq!(located.source.chunks.unwrap()[1], located.chunks[1].name);
         assert!(ModuleLocation::File("/a".into()).locate(&environment(), &noise).is_ok());
     }
 }

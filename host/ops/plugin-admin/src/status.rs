@@ -1,43 +1,61 @@
 //! Decides whether a plugin is healthy, and summarizes it for one screen.
 
-use crate::api::{condition, field, get, items, namespaces, skip_if_forbidden};
-use crate::{Session, attached, cluster, format_error, permissions, rbac};
+use crate::lookup::get_object;
+use crate::permissions::namespaces;
+use crate::{Session, attached, cluster, format_error, permissions, rbac, skip_if_forbidden};
 use anyhow::Result;
-use kube::core::DynamicObject;
-use orlop_apimachinery::json::pointer::{list, text};
+use orlop_apimachinery::Object;
 use orlop_apimachinery::selector::format_label_selector;
-use orlop_plugin_set::object::PINNED;
-use orlop_plugin_set::trial::INPUTS_HANDLED;
-use serde_json::Value;
+use orlop_plugin_api::{
+    AuditState, CanaryStatus, ConditionReason, ConditionType, Example, HookDifferences, Plugin, PluginState,
+    RolloutMetrics, ShadowStatus,
+};
+use orlop_types::prelude::*;
+use std::sync::Arc;
 
 pub struct Summary {
-    pub plugin: DynamicObject,
+    pub plugin: Plugin,
+    /// The Plugin as it is stored.
+    pub object: Arc<Object>,
     /// Whether the plugin works as its object specifies.
     pub is_healthy: bool,
     /// Each has a label, which is empty if it continues the previous line.
     pub lines: Vec<(&'static str, String)>,
 }
 
+/// Returns the number of a plugin's failures, or an empty string until it has a status.
+pub fn failures(plugin: &Plugin) -> String {
+    if plugin.status.state.is_some() { plugin.status.failures.to_string() } else { String::new() }
+}
+
 pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
     let progress = session.progress();
-    let plugin = get(session, name).await?;
-    let status_field = |path: &str| field(&plugin, &format!("/status/{path}"));
-    let mut is_healthy = matches!(&*status_field("state"), "Active" | "Shadow" | "Canary");
-    is_healthy &= !items(&plugin, "/status/conditions").iter().any(cluster::is_about_resources);
-    is_healthy &= condition(&plugin, "Ready").is_none_or(|ready| ready["reason"] != PINNED);
+    let object = get_object(session, name).await?;
+    let plugin = Plugin::decode(&object)?;
+    let status = &plugin.status;
+
+    let mut is_healthy = status.is(&PluginState::Active) || cluster::is_in_rollout(&plugin);
+    is_healthy &= !status.conditions.iter().any(cluster::is_about_resources);
+    is_healthy &=
+        status.find(&ConditionType::Ready).is_none_or(|ready| ready.reason != ConditionReason::Pinned);
+
     let mut lines = vec![
-        ("plugin", status_field("plugin")),
-        ("kind", status_field("kind")),
-        ("state", status_field("state")),
-        ("stage", status_field("stage")),
-        ("message", status_field("message")),
-        ("failures", status_field("failures")),
+        ("plugin", status.plugin.clone()),
+        ("kind", status.kind.clone()),
+        ("state", cluster::state_name(&plugin).to_owned()),
+        ("stage", status.stage.as_ref().map(ToString::to_string).unwrap_or_default()),
+        ("message", status.message.clone()),
+        ("failures", failures(&plugin)),
     ];
     lines.extend(namespaces(&plugin).map(|namespaces| ("confined to", namespaces.join(", "))));
-    for (label, kind) in [("CRDs", "CRDsInstalled"), ("trial", INPUTS_HANDLED), ("cost", "Measured")] {
-        let condition = items(&plugin, "/status/conditions").iter().find(|c| c["type"] == kind);
-        lines.extend(condition.map(|condition| (label, text(condition, "/message").to_owned())));
+    for (label, type_) in [
+        ("CRDs", ConditionType::CrdsInstalled),
+        ("trial", ConditionType::InputsHandled),
+        ("cost", ConditionType::Measured),
+    ] {
+        lines.extend(status.find(&type_).map(|condition| (label, condition.message.clone())));
     }
+
     if let Some(message) = crate::stranded::describe(&plugin) {
         is_healthy = false;
         lines.push(("finalizers", message.to_owned()));
@@ -47,36 +65,34 @@ pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
     );
     if let Some(condition) = cluster::disagreement(&plugin) {
         is_healthy = false;
-        let masters = text(condition, "/message");
-        if !status_field("message").contains(masters) {
-            lines.push(("masters", masters.to_owned()));
+        if !status.message.contains(&condition.message) {
+            lines.push(("masters", condition.message.clone()));
         }
     }
-    if let Some(profiles) = plugin.data["status"]["profiles"].as_array() {
-        let names: Vec<&str> = profiles.iter().filter_map(Value::as_str).collect();
+    if let Some(names) = &status.profiles {
         is_healthy &= !names.is_empty();
-        lines.push((
-            "profiles",
-            if names.is_empty() {
-                format!("none; run `orlop plugin enable {name}`")
-            } else {
-                names.join(", ")
-            },
-        ));
+        let text = if names.is_empty() {
+            format!("none; run `orlop plugin enable {name}`")
+        } else {
+            names.join(", ")
+        };
+        lines.push(("profiles", text));
     }
-    is_healthy &= items(&plugin, "/status/endpoints").is_empty();
+
+    is_healthy &= status.endpoints.is_empty();
     lines.extend(crate::endpoints::describe(&plugin).map(|line| ("endpoint", line)));
-    for (label, selector) in [("namespaces", "namespaceSelector"), ("objects", "objectSelector")] {
-        lines.extend(
-            plugin.data["spec"].get(selector).map(|selector| (label, format_label_selector(selector))),
-        );
+    for (label, selector) in
+        [("namespaces", &plugin.spec.namespace_selector), ("objects", &plugin.spec.object_selector)]
+    {
+        lines.extend(selector.as_ref().map(|selector| (label, format_label_selector(selector))));
     }
-    is_healthy &= status_field("audit/state") != "Incomplete";
-    lines.extend(crate::audit_settings::describe(&plugin.data));
-    if let shadow @ Value::Object(_) = &plugin.data["status"]["shadow"] {
-        let [revision, differences, compared, failures] =
-            ["revision", "differences", "compared", "failures"].map(|f| &shadow[f]);
-        let differ = match (&*status_field("kind"), shadow["comparedWith"].as_str()) {
+
+    is_healthy &= status.audit.as_ref().is_none_or(|audit| audit.state != AuditState::Incomplete);
+    lines.extend(crate::audit_settings::describe(&plugin));
+
+    if let Some(shadow @ ShadowStatus { metrics, differences, compared, .. }) = &status.shadow {
+        let RolloutMetrics { revision, failures, .. } = metrics;
+        let differ = match (status.kind.as_str(), &metrics.compared_with) {
             ("planner", Some(used)) => format!("passes differ from those of {used}"),
             _ => "decisions differ".to_owned(),
         };
@@ -86,9 +102,9 @@ pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
         ));
         lines.extend(describe_differences(shadow).into_iter().map(|line| ("", line)));
     }
-    if let canary @ Value::Object(_) = &plugin.data["status"]["canary"] {
-        let [revision, percent, requests, failures] =
-            ["revision", "percent", "requests", "failures"].map(|f| &canary[f]);
+    if let Some(CanaryStatus { metrics: RolloutMetrics { revision, failures, .. }, percent, requests }) =
+        &status.canary
+    {
         lines.push((
             "canary",
             format!("revision {revision} at {percent} %: {requests} decisions, {failures} failures"),
@@ -113,7 +129,7 @@ pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
             skip_if_forbidden::<()>(progress, Err(error.context("cannot check the plugin's RoleBindings")))?
         }
     }
-    match permissions::missing(client.clone(), name, &plugin).await {
+    match permissions::missing(client, name, &plugin).await {
         Ok(missing) => {
             let place = if namespaces(&plugin).is_some() { "its" } else { "all" };
             for (rules, advice) in [
@@ -142,29 +158,30 @@ pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
     }
 
     lines.retain(|(_, text)| !text.is_empty());
-    Ok(Summary { plugin, is_healthy, lines })
+    Ok(Summary { plugin, object, is_healthy, lines })
 }
 
 /// Lists the examples of a shadow, under the hook at which they occurred if it has hooks. Scores come last, because
 /// they matter only if they change the choice of a node.
-fn describe_differences(shadow: &Value) -> Vec<String> {
+fn describe_differences(shadow: &ShadowStatus) -> Vec<String> {
     let examples = |prefix: &str, indent: &str| -> Vec<String> {
-        let fields = |example| ["/key", "/active", "/candidate"].map(|field| text(example, field));
-        let found = list(shadow, "/examples").iter().map(fields).filter(|[key, ..]| key.starts_with(prefix));
-        found.map(|[key, active, candidate]| format!("{indent}{key}: {active} -> {candidate}")).collect()
+        let found = shadow.examples.iter().filter(|example| example.key.starts_with(prefix));
+        found
+            .map(|Example { key, active, candidate }| format!("{indent}{key}: {active} -> {candidate}"))
+            .collect()
     };
-    let mut hooks: Vec<_> = shadow["differencesAt"].as_object().into_iter().flatten().collect();
+
+    let mut hooks: Vec<_> = shadow.differences_at.iter().collect();
     if hooks.is_empty() {
         return examples("", "");
     }
     hooks.sort_by_key(|(hook, _)| {
         ["filter", "", "choice", "score"].iter().position(|known| known == hook).unwrap_or(1)
     });
+
     let mut lines = Vec::new();
-    for (hook, counts) in hooks {
-        let inputs = &counts["inputs"];
-        let nodes =
-            counts["nodes"].as_u64().map(|nodes| format!(", nodes affected: {nodes}")).unwrap_or_default();
+    for (hook, HookDifferences { inputs, nodes }) in hooks {
+        let nodes = nodes.map(|nodes| format!(", nodes affected: {nodes}")).unwrap_or_default();
         lines.push(match hook.as_str() {
             "choice" => format!("choice: {inputs} of the sampled pods would have got another node, or none"),
             "starts" | "evictions" | "reservations" => format!("{hook}: different in {inputs} of the passes"),
@@ -182,13 +199,14 @@ mod tests {
 
     #[test]
     fn differences_are_grouped_by_hook_with_scores_last() {
+        let describe = |shadow| describe_differences(&serde_json::from_value(shadow).unwrap());
         let example = |key: &str| json!({ "key": key, "active": "a", "candidate": "b" });
         let shadow = json!({
             "differencesAt": { "choice": { "inputs": 3 }, "filter": { "inputs": 2, "nodes": 4 }, "score": { "inputs": 90, "nodes": 270 } },
             "examples": [example("score {}"), example("filter {}")],
         });
         assert_eq!(
-            describe_differences(&shadow),
+            describe(shadow),
             [
                 "filter: 2 of its results differ, nodes affected: 4",
                 "  filter {}: a -> b",
@@ -197,6 +215,6 @@ mod tests {
                 "  score {}: a -> b",
             ]
         );
-        assert_eq!(describe_differences(&json!({ "examples": [example("shop/web")] })), ["shop/web: a -> b"]);
+        assert_eq!(describe(json!({ "examples": [example("shop/web")] })), ["shop/web: a -> b"]);
     }
 }

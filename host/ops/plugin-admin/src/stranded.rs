@@ -1,17 +1,18 @@
 //! `spec.strandedFinalizers`: what becomes of the finalizers that no revision handles.
 
-use crate::api::{condition, field, get, number, until};
-use crate::finalizers::recorded;
-use crate::{Session, Verdict, cluster};
+use crate::cluster::{self, state_name};
+use crate::draft::{Draft, DraftSpec};
+use crate::lookup::get;
+use crate::waiting::until;
+use crate::{Session, Verdict};
 use anyhow::{Result, ensure};
-use kube::api::DynamicObject;
 use orlop_plugin::Manifest;
-use orlop_plugin_manager::finalizers::{self, Namespaces};
-use orlop_plugin_set::object::{FINALIZERS_HANDLED, FinalizerPolicy};
-use serde_json::{Map, Value, json};
+use orlop_plugin_api::{ConditionType, Finalizer, Namespaces, Plugin, Unchecked};
+use orlop_plugin_manager::finalizers;
+use orlop_plugin_set::object::FinalizerPolicy;
+use orlop_types::ConditionStatus;
+use serde_json::{Map, json};
 use std::time::Duration;
-
-const FIELD: &str = "strandedFinalizers";
 
 /// How long a command waits for the cluster to count or release the objects.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,12 +28,12 @@ pub async fn decide(
     let progress = session.progress();
     let plugin = get(session, name).await?;
     ensure!(
-        number(&plugin, "/status/activeRevision") > 0 && plugin.data["spec"]["enabled"] != false,
+        plugin.status.active_revision.is_some_and(|number| number > 0) && plugin.spec.is_enabled(),
         "plugin.orlop.dev/{name} has no active revision; activate it, or run `orlop plugin delete {name} \
          --finalizers=remove`"
     );
 
-    let known = recorded(&plugin);
+    let known = plugin.recorded_finalizers();
     let mut policies = Map::new();
     for (names, policy) in [(remove, FinalizerPolicy::Remove), (keep, FinalizerPolicy::Keep)] {
         for finalizer in names {
@@ -47,54 +48,73 @@ pub async fn decide(
         }
     }
 
-    let generation = cluster::patch(session, name, json!({ FIELD: policies })).await?;
+    let generation = cluster::patch(session, name, json!({ "strandedFinalizers": policies })).await?;
     let plugin = cluster::settle(session, name, generation, timeout, |_| true).await?;
-    let message = progress.printable(&field(&plugin, "/status/message"));
+    let message = progress.printable(&plugin.status.message);
     progress.result(&format!(
         "plugin.orlop.dev/{name} configured; its state is {}: {message}",
-        field(&plugin, "/status/state")
+        state_name(&plugin)
     ));
 
     Ok(if warn(session, name).await? { Verdict::Failure } else { Verdict::Success })
 }
 
+/// Returns the namespaces in which a plugin can add finalizers.
+pub(crate) fn namespaces(spec: &DraftSpec) -> Namespaces {
+    let confined = spec.namespaces.as_ref().and_then(Unchecked::valid);
+    Namespaces::new(confined.map(|names| names.iter().cloned().collect()))
+}
+
 /// Sets the policies of the finalizers that the Plugin's new module and namespaces do not handle. Any other policy is
 /// dropped, so that it does not apply to a later rollback.
 pub(crate) fn revise(
-    plugin: &mut Value,
+    draft: &mut Draft,
     manifest: &Manifest,
     action: Option<FinalizerPolicy>,
-    previous_namespaces: &Value,
+    previous_namespaces: &Namespaces,
 ) {
-    let declared = finalizers::declared(manifest, &Namespaces::from_spec(&plugin["spec"]["namespaces"]));
+    let declared = finalizers::declared(
+        manifest,
+        &finalizers::Namespaces::new(namespaces(&draft.spec).names().cloned()),
+    );
+    let declared: Vec<_> = declared
+        .into_iter()
+        .map(|it| Finalizer {
+            namespaces: Namespaces::new(it.namespaces.names().cloned()),
+            name: it.name,
+            group: it.group,
+            resource: it.resource,
+        })
+        .collect();
+    let existing = draft.spec.stranded_finalizers.as_ref().and_then(Unchecked::valid);
     let requested = action.map(|policy| json!(policy));
 
     let mut policies = Map::new();
-    for finalizer in finalizers::recorded(&plugin["status"], previous_namespaces) {
-        let policy = plugin["spec"][FIELD].get(&finalizer.name).or(requested.as_ref());
+    for finalizer in draft.status.recorded_finalizers(previous_namespaces) {
+        let policy = existing.and_then(|all| all.get(&finalizer.name)).or(requested.as_ref());
         if let Some(policy) = policy.filter(|_| !finalizer.is_handled(&declared)) {
             policies.insert(finalizer.name, policy.clone());
         }
     }
-
-    if let Some(spec) = plugin["spec"].as_object_mut() {
-        spec.remove(FIELD);
-        spec.extend((!policies.is_empty()).then(|| (FIELD.to_owned(), policies.into())));
-    }
+    draft.spec.stranded_finalizers = (!policies.is_empty()).then_some(Unchecked::Valid(policies));
 }
 
 /// Returns what the status reports about stranded finalizers.
-pub fn describe(plugin: &DynamicObject) -> Option<&str> {
-    condition(plugin, FINALIZERS_HANDLED).filter(|it| it["status"] == "False")?["message"].as_str()
+pub fn describe(plugin: &Plugin) -> Option<&str> {
+    let handled = plugin.status.find(&ConditionType::FinalizersHandled)?;
+    (handled.status == ConditionStatus::False).then_some(&handled.message)
 }
 
 /// Waits until the objects with stranded finalizers are counted, and warns of them. Returns whether it has.
 pub(crate) async fn warn(session: &Session, name: &str) -> Result<bool> {
     let progress = session.progress();
-    let is_counted = |plugin: &DynamicObject| {
-        condition(plugin, FINALIZERS_HANDLED).is_none_or(|it| it["status"] != "Unknown")
+    let is_counted = |plugin: &Plugin| {
+        plugin
+            .status
+            .find(&ConditionType::FinalizersHandled)
+            .is_none_or(|it| it.status != ConditionStatus::Unknown)
     };
-    let Some(plugin) = until(&session.plugins, name, COUNT_TIMEOUT, is_counted).await? else {
+    let Some(plugin) = until(session.plugins(), name, COUNT_TIMEOUT, is_counted).await? else {
         progress.warning(&format!(
             "the plugin's finalizers are still being checked; see `orlop plugin status {name}`"
         ));

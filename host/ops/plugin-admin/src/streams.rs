@@ -5,15 +5,14 @@ use crate::attached::is_attached;
 use anyhow::{Context, Result};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::{AsyncBufReadExt, Stream, StreamExt, stream};
-use k8s_openapi::api::core::v1::Event;
-use kube::api::{Api, ListParams};
+use futures::{AsyncBufReadExt, Stream, StreamExt, TryStreamExt, stream};
 use orlop_apimachinery::ErrorChain;
 use orlop_attach::diagnostics::{self, DiagnosticsError, Purpose};
-use orlop_client::check_name;
+use orlop_client::{Api, ListOptions, check_name};
 use orlop_plugin_set::monitor::peers::Lines;
-use orlop_plugin_set::object::PLUGINS;
 use orlop_plugin_set::record::{Entry, Header};
+use orlop_types::core::v1::Event;
+use orlop_types::resources::PLUGINS;
 use std::fs::{File, Permissions};
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -47,8 +46,8 @@ async fn open(
     query: &str,
 ) -> Result<Lines> {
     let path = format!("/apis/{}/{}/{name}/{subresource}?{query}", PLUGINS.api_version(), PLUGINS.resource);
-    let request = http::Request::builder().method(method).uri(path).body(Vec::new())?;
-    Ok(session.client.request_stream(request).await?.lines().boxed())
+    let body = session.client.stream_with(method, &path).await?;
+    Ok(body.map_err(std::io::Error::other).into_async_read().lines().boxed())
 }
 
 /// Finds the replicas of an attached cluster. Returns `None` on an Orlop cluster.
@@ -58,7 +57,7 @@ async fn replicas(session: &Session, name: &str, purpose: Purpose) -> Result<Opt
     }
 
     check_name("plugin", name)?;
-    Ok(Some(diagnostics::Client::new(&session.api_client, purpose).await?))
+    Ok(Some(diagnostics::Client::new(&session.client, purpose).await?))
 }
 
 async fn open_log(session: &Session, name: &str, tail: usize, follow: bool) -> Result<Lines> {
@@ -102,10 +101,9 @@ pub async fn log_lines(
 /// Returns the Events about a plugin, oldest first.
 pub async fn events(session: &Session, name: &str) -> Result<Vec<Event>> {
     let about = format!("involvedObject.kind=Plugin,involvedObject.name={name}");
-    let events: Api<Event> = Api::all(session.client.clone());
+    let found = Api::<Event>::all(&session.client).list_matching(&ListOptions::fields(about)).await;
 
-    let mut found =
-        events.list(&ListParams::default().fields(&about)).await.context("cannot read Events")?.items;
+    let mut found = found.context("cannot read Events")?;
     found.sort_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0));
     Ok(found)
 }

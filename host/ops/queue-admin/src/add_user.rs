@@ -9,11 +9,12 @@ mod objects;
 mod user;
 mod volumes;
 
-use crate::Api;
+use crate::records;
 use account::Account;
 use anyhow::{Context, Result};
 pub use credentials::{IssuedCertificate, write_kubeconfig};
-use orlop_client::{ApiClient, ListOptions};
+use orlop_client::{Api, HttpsClient};
+use orlop_types::core::v1::Namespace;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 pub use user::User;
@@ -39,13 +40,11 @@ pub struct Options {
 }
 
 /// Creates or updates a user's objects. [`write_kubeconfig`] then gives the user credentials.
-pub async fn add(api: &Api, options: &Options) -> Result<User> {
-    let client = &api.0;
-
-    let namespaces = client.list(&objects::NAMESPACES, &ListOptions::default()).await;
+pub async fn add(client: &HttpsClient, options: &Options) -> Result<User> {
+    let namespaces = Api::<Namespace>::all(client).undecoded().list().await;
     let namespaces =
         namespaces.context("cannot list namespaces; adding a user needs the role cluster-admin")?;
-    let user = User::resolve(options, &namespaces.items, &api.tree().await?, Account::look_up)?;
+    let user = User::resolve(options, &namespaces, &records::tree(client).await?, Account::look_up)?;
     if user.existing.is_none() && user.subject.is_none() {
         credentials::check_name_is_unused(client, &user.name).await?;
     }

@@ -1,16 +1,19 @@
 //! Holds, releases and cancels jobs.
 
+use crate::batch_job::JobPod;
 use crate::reference::{Reference, resolve_tasks};
-use crate::{Api, job_files, tasks};
+use crate::{job_files, tasks};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::json::pointer::{flag, items, list, text};
 use orlop_apimachinery::{Gvk, Gvr};
-use orlop_batch::{JOB_LABEL, JobPhase, Outcome, Owner, QUEUED_JOBS};
-use orlop_client::{ApiClient, DeleteOptions, PatchType, Propagation, ResourceRef, WriteOptions, check_name};
+use orlop_batch::{JOB_LABEL, JobPhase, Outcome, Owner, QueuedJob};
+use orlop_client::{Api, ApiClient, DeleteOptions, DynamicApi, HttpsClient, Patch, Propagation, check_name};
 use orlop_dashboard::queues::Job;
-use serde_json::{Value, json};
+use orlop_types::nullable;
+use orlop_types::prelude::*;
+use serde::Deserialize;
+use serde_json::json;
 
 /// Is called before an owner is deleted that is not a Job, a JobSet or a PodGroup. An error keeps the owner.
 pub type Confirm = fn(&Job) -> Result<()>;
@@ -38,7 +41,7 @@ pub(crate) enum HasEnded {
 ///
 /// `report` gets each job, the verb for what was attempted, and the result.
 pub async fn apply(
-    api: &Api,
+    client: &HttpsClient,
     namespace: &str,
     jobs: &[Reference],
     change: Change,
@@ -47,16 +50,16 @@ pub async fn apply(
     let is_whole = matches!(change, Change::Cancel(_)) || jobs.iter().all(|job| job.task.is_none());
     ensure!(is_whole, "this command applies to a whole array; omit _TASK");
 
-    for (job, task) in resolve_tasks(api, namespace, jobs).await? {
+    for (job, task) in resolve_tasks(client, namespace, jobs).await? {
         let (verb, result) = match change {
-            Change::Hold => ("hold", set_hold(api, &job, true).await),
-            Change::Release => ("release", set_hold(api, &job, false).await),
+            Change::Hold => ("hold", set_hold(client, &job, true).await),
+            Change::Release => ("release", set_hold(client, &job, false).await),
             Change::Cancel(confirm) => match task {
                 Some(task) => {
-                    let result = tasks::cancel(api, &job, task).await;
+                    let result = tasks::cancel(client, &job, task).await;
                     ("cancel a task of", result.map(|()| format!("task {task} cancelled")))
                 }
-                None => ("cancel", cancel(api, &job, confirm).await),
+                None => ("cancel", cancel(client, &job, confirm).await),
             },
         };
         report(&job, verb, result)?;
@@ -66,13 +69,13 @@ pub async fn apply(
 
 /// Cancels jobs in their order, and reports as [`apply`] does. A job that has ended meanwhile is skipped.
 pub async fn cancel_all(
-    api: &Api,
+    client: &HttpsClient,
     jobs: &[Job],
     confirm: Confirm,
     mut report: impl FnMut(&Job, &str, Result<String>) -> Result<()>,
 ) -> Result<()> {
     for job in jobs {
-        match cancel(api, job, confirm).await {
+        match cancel(client, job, confirm).await {
             Err(error) if error.is::<HasEnded>() => {}
             result => report(job, "cancel", result)?,
         }
@@ -80,11 +83,12 @@ pub async fn cancel_all(
     Ok(())
 }
 
-async fn set_hold(api: &Api, job: &Job, hold: bool) -> Result<String> {
+async fn set_hold(client: &HttpsClient, job: &Job, hold: bool) -> Result<String> {
     ensure!(!hold || job.status.phase != JobPhase::Finished, "it has already finished");
-    let at = ResourceRef::new(&QUEUED_JOBS, &job.namespace, &job.name);
-    let patch = json!({"spec": {"hold": hold}}).to_string();
-    api.0.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await?;
+
+    let patch = Patch::merge(json!({"spec": {"hold": hold}}));
+    Api::<QueuedJob>::namespaced(client, &job.namespace).patch(&job.name, patch).await?;
+
     let outcome = match hold {
         true if job.status.running_pods > 0 => "held; its running pods continue",
         true => "held",
@@ -94,33 +98,32 @@ async fn set_hold(api: &Api, job: &Job, hold: bool) -> Result<String> {
     Ok(outcome.to_owned())
 }
 
-pub(crate) async fn cancel(api: &Api, job: &Job, confirm: Confirm) -> Result<String> {
+pub(crate) async fn cancel(client: &HttpsClient, job: &Job, confirm: Confirm) -> Result<String> {
     // Its pods hold its output, and their label may by now belong to a new group of the same name.
     if let Some(outcome) = job.status.outcome {
         bail!(HasEnded::Job(outcome));
     }
 
     let mut deleted = Vec::new();
-    if let Some(gvr) = resource_of(api, &job.status.owner).await? {
+    if let Some(gvr) = resource_of(client, &job.status.owner).await? {
         if !is_batch_kind(&job.status.owner) {
             confirm(job)?;
         }
-        if delete_owner(api, job, &gvr).await? {
+        if delete_owner(client, job, &gvr).await? {
             deleted.push(job.owner());
-            job_files::remove_ended(api, &job.namespace, Some(&job.status.owner.name)).await;
+            job_files::remove_ended(client, &job.namespace, Some(&job.status.owner.name)).await;
         }
     }
     let mut warning = "";
     // A PodGroup does not own its pods.
     if deleted.is_empty() || job.status.owner.kind == "PodGroup" {
-        let pods = delete_pods(api, job).await?;
-        deleted.push(match list(&pods, "/items") {
+        let pods = delete_pods(client, job).await?;
+        deleted.push(match &pods[..] {
             [] if deleted.is_empty() => bail!(HasEnded::NothingLeft),
-            [only] => format!("Pod/{}", text(only, "/metadata/name")),
+            [only] => format!("Pod/{}", only.name()),
             all => format!("{} pods", all.len()),
         });
-        let mut owners = items(&pods, "/items").flat_map(|pod| items(pod, "/metadata/ownerReferences"));
-        if owners.any(|owner| flag(owner, "/controller") && owner["uid"] != job.status.owner.uid) {
+        if pods.iter().filter_map(JobPod::controller_ref).any(|owner| owner.uid != job.status.owner.uid) {
             warning = "; delete the pods' controller too, or it may replace them";
         }
     }
@@ -128,12 +131,12 @@ pub(crate) async fn cancel(api: &Api, job: &Job, confirm: Confirm) -> Result<Str
 }
 
 /// Returns the resource of an owner that is an object in the job's namespace.
-async fn resource_of(api: &Api, owner: &Owner) -> Result<Option<Gvr>> {
+async fn resource_of(client: &HttpsClient, owner: &Owner) -> Result<Option<Gvr>> {
     if owner.uid.is_empty() {
         return Ok(None);
     }
     let gvk = Gvk::from_api_version(&owner.api_version, &owner.kind);
-    let resources = api.0.resources().await.context("cannot discover the API's resources")?;
+    let resources = client.resources().await.context("cannot discover the API's resources")?;
     let served = resources.into_iter().find(|it| it.gvk.group == gvk.group && it.gvk.kind == gvk.kind);
     Ok(served.filter(|resource| resource.namespaced).map(|resource| resource.gvr))
 }
@@ -151,22 +154,29 @@ fn is_batch_kind(owner: &Owner) -> bool {
 }
 
 /// Returns whether the owner still existed.
-async fn delete_owner(api: &Api, job: &Job, gvr: &Gvr) -> Result<bool> {
+async fn delete_owner(client: &HttpsClient, job: &Job, gvr: &Gvr) -> Result<bool> {
     let owner = &job.status.owner;
     // The default for a Job is to orphan its pods.
     let propagation = Some(Propagation::Background);
-    let options = DeleteOptions { uid: owner.uid.clone(), propagation, ..DeleteOptions::default() };
-    match api.0.delete(ResourceRef::new(gvr, &job.namespace, &owner.name), &options).await {
-        Ok(()) => Ok(true),
-        // After a conflict, the name belongs to another object.
-        Err(error) if error.is_not_found() || error.is_conflict() => Ok(false),
-        Err(error) => Err(error.into()),
+    let options = DeleteOptions { propagation, ..DeleteOptions::if_uid(&owner.uid) };
+
+    match DynamicApi::dynamic(client, gvr, &job.namespace).delete_with(&owner.name, &options).await {
+        // The name belongs to another object.
+        Err(error) if error.is_conflict() => Ok(false),
+        existed => Ok(existed?),
     }
 }
 
-/// Returns the list of deleted pods.
-async fn delete_pods(api: &Api, job: &Job) -> Result<Value> {
+/// Deletes a job's pods with one request, and returns them.
+async fn delete_pods(client: &HttpsClient, job: &Job) -> Result<Vec<JobPod>> {
+    #[derive(Deserialize)]
+    struct Deleted {
+        #[serde(default, deserialize_with = "nullable")]
+        items: Vec<JobPod>,
+    }
+
     check_name("QueuedJob", &job.name)?;
     let path = format!("/api/v1/namespaces/{}/pods?labelSelector={JOB_LABEL}%3D{}", job.namespace, job.name);
-    Ok(serde_json::from_slice(&api.0.raw(Method::DELETE, &path, Bytes::new()).await?)?)
+    let deleted: Deleted = serde_json::from_slice(&client.raw(Method::DELETE, &path, Bytes::new()).await?)?;
+    Ok(deleted.items)
 }

@@ -2,16 +2,17 @@
 //!
 //! The comparison reads only the mount table and the root file system, so a dead file server cannot block it.
 
-use crate::api::Api;
-use crate::submitter::{HOME_ANNOTATION, JOBS, NAMESPACES};
+use crate::batch_job;
+use crate::submitter::HOME_ANNOTATION;
 use anyhow::Result;
-use orlop_apimachinery::json::pointer::{items, text};
 use orlop_batch::file_systems;
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, HttpsClient};
 use orlop_container::mount_table;
 use orlop_dashboard::queues::Job;
 use orlop_submit::{Context, ID_LABEL};
-use serde_json::Value;
+use orlop_types::batch;
+use orlop_types::core::v1::{Namespace, VolumeMount};
+use orlop_types::prelude::*;
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
@@ -99,30 +100,23 @@ fn list(paths: &[&Path]) -> String {
 }
 
 /// Returns what a submitted job sees besides its image, or `None` for another kind of job or a deleted Job.
-pub(crate) async fn of_job(api: &Api, job: &Job) -> Result<Option<Vec<String>>> {
-    let owner = &job.status.owner;
-    if owner.kind != "Job" {
-        return Ok(None);
-    }
-    let object: Value = match api.0.query(ResourceRef::new(&JOBS, &job.namespace, &owner.name), &[]).await {
-        Err(error) if error.is_not_found() => return Ok(None),
-        body => serde_json::from_slice(&body?)?,
-    };
-    if object["metadata"]["uid"] != owner.uid || object["metadata"]["labels"][ID_LABEL].is_null() {
-        return Ok(None);
-    }
+pub(crate) async fn of_job(client: &HttpsClient, job: &Job) -> Result<Option<Vec<String>>> {
+    let owner = batch_job::owner_of::<batch::v1::Job>(client, job).await?;
+    let Some(owner) = owner.filter(|owner| owner.label(ID_LABEL).is_some()) else { return Ok(None) };
 
     // Admission adds the home to the pods, which may not exist yet.
-    let namespace = api.0.query(ResourceRef::new(&NAMESPACES, "", &job.namespace), &[]).await?;
-    let namespace: Value = serde_json::from_slice(&namespace)?;
-    let home = namespace["metadata"]["annotations"][HOME_ANNOTATION].as_str();
+    let namespace = Api::<Namespace>::all(client).get(&job.namespace).await?;
+    let home = namespace.annotation(HOME_ANNOTATION);
 
-    let pod = &object["spec"]["template"]["spec"];
-    let is_claim = |mount: &&Value| {
-        items(pod, "/volumes")
-            .any(|it| it["name"] == mount["name"] && it["persistentVolumeClaim"].is_object())
+    let pod = owner.spec().template.spec();
+    let is_claim = |mount: &&VolumeMount| {
+        pod.volumes
+            .iter()
+            .flatten()
+            .any(|volume| volume.name == mount.name && volume.persistent_volume_claim.is_some())
     };
-    let mounted = items(pod, "/containers/0/volumeMounts").filter(is_claim).map(|it| text(it, "/mountPath"));
+    let mounts = pod.containers.first().and_then(|container| container.volume_mounts.as_ref());
+    let mounted = mounts.into_iter().flatten().filter(is_claim).map(|mount| mount.mount_path.as_str());
     Ok(Some(home.into_iter().chain(mounted).map(str::to_owned).collect()))
 }
 

@@ -1,10 +1,11 @@
 //! Reads what explains the state of a job.
 
-use crate::api::{Api, is_forbidden};
 use crate::directories;
+use crate::records::{self, is_forbidden};
 use crate::reference::{Reference, resolve_tasks};
 use crate::tasks::{self, Task};
 use anyhow::{Context, Result};
+use orlop_client::HttpsClient;
 use orlop_dashboard::queues::{Job, QueueTree};
 
 /// A job and its circumstances. What the user may not read is empty.
@@ -19,21 +20,21 @@ pub struct Explanation {
     pub directories: Option<Vec<String>>,
 }
 
-pub async fn read(api: &Api, namespace: &str, reference: &Reference) -> Result<Explanation> {
-    let (job, task) = resolve_tasks(api, namespace, std::slice::from_ref(reference))
+pub async fn read(client: &HttpsClient, namespace: &str, reference: &Reference) -> Result<Explanation> {
+    let (job, task) = resolve_tasks(client, namespace, std::slice::from_ref(reference))
         .await?
         .pop()
         .context("no job found")?;
 
-    let tasks = match tasks::read(api, &job, task).await {
+    let tasks = match tasks::read(client, &job, task).await {
         Err(error) if task.is_none() && is_forbidden(&error) => Vec::new(),
         tasks => tasks?,
     };
-    let tree = match api.tree().await {
+    let tree = match records::tree(client).await {
         Err(error) if is_forbidden(&error) => QueueTree::default(),
         tree => tree?,
     };
-    let directories = match directories::of_job(api, &job).await {
+    let directories = match directories::of_job(client, &job).await {
         Err(error) if is_forbidden(&error) => None,
         directories => directories?,
     };

@@ -1,19 +1,20 @@
 //! Lengthens a job's time limit.
 
-use crate::api::Api;
 use crate::reference::{Reference, resolve};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
-use orlop_batch::{JobPhase, JobStatus, QUEUED_JOBS, QueuedJob, Span, SpanError};
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::Status;
+use orlop_batch::{JobPhase, JobStatus, QueuedJob, Span, SpanError};
+use orlop_client::{Api, HttpsClient, Patch};
 use orlop_dashboard::queues::{Job, moment};
+use orlop_types::prelude::*;
+use orlop_types::resources::QUEUED_JOBS;
 use serde_json::json;
 use std::str::FromStr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long to wait for the scheduler to report the new limit.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A new time limit, such as `36h`, or the time to add, such as `+2h`.
 #[derive(Clone, Copy, Debug)]
@@ -58,53 +59,52 @@ fn ensure_active(status: &JobStatus) -> Result<()> {
 
 /// Waits until the scheduler has confirmed the limit. Returns the job as it was, and a description of the result.
 pub async fn apply(
-    api: &Api,
+    client: &HttpsClient,
     namespace: &str,
     reference: &Reference,
     extension: Extension,
 ) -> Result<(Job, String)> {
     let job =
-        resolve(api, namespace, std::slice::from_ref(reference)).await?.pop().context("no job found")?;
+        resolve(client, namespace, std::slice::from_ref(reference)).await?.pop().context("no job found")?;
 
     let outcome =
-        extend(api, &job, extension).await.with_context(|| format!("cannot extend {}", job.name))?;
+        extend(client, &job, extension).await.with_context(|| format!("cannot extend {}", job.name))?;
     Ok((job, outcome))
 }
 
-async fn extend(api: &Api, job: &Job, extension: Extension) -> Result<String> {
+async fn extend(client: &HttpsClient, job: &Job, extension: Extension) -> Result<String> {
     let limit = extension.new_limit(&job.status)?;
 
-    let at = ResourceRef::new(&QUEUED_JOBS, &job.namespace, &job.name);
-    let patch = json!({"spec": {"timeLimit": limit}}).to_string();
-    let stored = api.0.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await?;
+    let records = Api::<QueuedJob>::namespaced(client, &job.namespace);
+    let stored = records.patch(&job.name, Patch::merge(json!({"spec": {"timeLimit": limit}}))).await?;
     ensure!(
-        stored.parse::<QueuedJob>()?.spec.time_limit == Some(limit),
+        QueuedJob::decode(&stored)?.spec.time_limit == Some(limit),
         "the master ignored spec.timeLimit; it needs a newer version of Orlop"
     );
 
-    let extended = wait_for_limit(api, at, limit).await?;
+    let extended = wait_for_limit(records, &job.name, limit).await?;
     let change = if job.status.time_limit == Some(limit) { "unchanged" } else { "extended" };
     let end = extended.deadline().filter(|_| extended.status.running_pods > 0);
     let end = end.map(|end| format!(", until {}", moment(end, Timestamp::now())));
     Ok(format!("{change}: its time limit is {limit}{}", end.unwrap_or_default()))
 }
 
-async fn wait_for_limit(api: &Api, at: ResourceRef<'_>, limit: Span) -> Result<Job> {
-    let unconfirmed = || format!("spec.timeLimit is now {limit}, but the scheduler has not confirmed it");
-    let start = Instant::now();
-    while start.elapsed() < TIMEOUT {
-        let job: Job = api.0.get(at).await.with_context(unconfirmed)?.parse()?;
-        ensure_active(&job.status)?;
-        if job.status.time_limit == Some(limit) {
-            return Ok(job);
+async fn wait_for_limit(records: Api<'_, QueuedJob>, name: &str, limit: Span) -> Result<Job> {
+    let unconfirmed = format!("spec.timeLimit is now {limit}, but the scheduler has not confirmed it");
+    let check = |record: Option<QueuedJob>| {
+        let Some(record) = record else {
+            return Some(Err(anyhow!("{unconfirmed}: {}", Status::not_found(&QUEUED_JOBS, name))));
+        };
+        match ensure_active(&record.status) {
+            Ok(()) => (record.status.time_limit == Some(limit)).then(|| Ok(Job::from(record))),
+            Err(error) => Some(Err(error)),
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    };
 
-    bail!(
-        "{}; `orlop queue list` shows the limit that applies, and `orlop doctor` checks the scheduler",
-        unconfirmed()
-    )
+    let result = records.wait_until(name, TIMEOUT, check).await.with_context(|| unconfirmed.clone())?;
+    result.with_context(|| {
+        format!("{unconfirmed}; `orlop queue list` shows the limit that applies, and `orlop doctor` checks the scheduler")
+    })?
 }
 
 #[cfg(test)]

@@ -2,14 +2,14 @@
 
 use crate::control::{self, Confirm};
 use crate::reference::{Reference, resolve_tasks};
-use crate::submitter::{PODS, Submitter, pods_of};
+use crate::submitter::Submitter;
 use crate::tasks;
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::Pod;
 use kube::api::AttachParams;
-use orlop_apimachinery::json::pointer::text;
 use orlop_dashboard::queues::Job;
 use orlop_submit::{CONTAINER, SIGNAL_COMMAND};
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -41,11 +41,11 @@ pub async fn scancel(
     signal: Option<Signal<'_>>,
     confirm: Confirm,
 ) -> Result<()> {
-    for (job, task) in resolve_tasks(&submitter.api, &submitter.namespace, jobs).await? {
+    for (job, task) in resolve_tasks(&submitter.client, &submitter.namespace, jobs).await? {
         let result = match (signal, task) {
             (Some(signal), _) => send_signal(submitter, &job, task, [signal.target, signal.name]).await,
-            (None, Some(task)) => tasks::cancel(&submitter.api, &job, task).await,
-            (None, None) => control::cancel(&submitter.api, &job, confirm).await.map(drop),
+            (None, Some(task)) => tasks::cancel(&submitter.client, &job, task).await,
+            (None, None) => control::cancel(&submitter.client, &job, confirm).await.map(drop),
         };
 
         // As in Slurm, a job that has ended is no error.
@@ -65,15 +65,15 @@ async fn send_signal(
     arguments: [&str; 2],
 ) -> Result<()> {
     let names: Vec<String> = if task.is_some() {
-        let tasks = tasks::read(&submitter.api, job, task).await?;
+        let tasks = tasks::read(&submitter.client, job, task).await?;
         tasks
             .into_iter()
             .filter(|task| task.state == tasks::State::Running)
             .filter_map(|task| task.pod)
             .collect()
     } else {
-        let pods = submitter.list(&PODS, &pods_of(&job.status.owner.name), "status.phase=Running").await?;
-        pods.iter().map(|pod| text(pod, "/metadata/name").to_owned()).collect()
+        let pods = submitter.pods_of(&job.status.owner.name, "status.phase=Running").await?;
+        pods.iter().map(|pod| pod.name().to_owned()).collect()
     };
 
     // The first pod to get the signal can be the one in which this runs, so all requests are sent at once.

@@ -3,17 +3,17 @@
 //! A pod cannot know whether its job will be requeued, and a killed or cancelled one removes nothing. So the user's
 //! commands remove these files, once the API shows that their Job has ended.
 
-use crate::api::Api;
-use crate::submitter::{HOME_ANNOTATION, JOBS, NAMESPACES, PODS, Submitter, condition, pods_of};
+use crate::batch_job::{BatchJob, JobPod, pods_of};
+use crate::submitter::{HOME_ANNOTATION, Submitter};
 use anyhow::{Context, Result, ensure};
 use nix::unistd::geteuid;
-use orlop_apimachinery::json::pointer::{items, text};
 use orlop_batch::RESTART_COUNT_ANNOTATION;
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, HttpsClient};
 use orlop_durable::{PRIVATE, StagedFile};
 use orlop_submit::Plan;
+use orlop_types::core::v1::Namespace;
+use orlop_types::prelude::*;
 use rand::seq::IteratorRandom;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
@@ -22,7 +22,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const UID_ANNOTATION: &str = "orlop.dev/uid";
-const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
 /// `launcher/fence.sh` has this path too.
 const DIRECTORY: &str = ".local/state/orlop";
 /// How many jobs a command checks, so that a user's thousandth submission is as fast as the first.
@@ -31,7 +30,7 @@ const MAX_CHECKS: usize = 32;
 const MAX_SUBMISSION_TIME: Duration = Duration::from_secs(3600);
 
 pub(crate) struct JobFiles<'a> {
-    api: &'a Api,
+    client: &'a HttpsClient,
     namespace: &'a str,
     directory: PathBuf,
     /// Follows the Job's name. It has the Namespace's UID, because several clusters can share a home.
@@ -39,8 +38,8 @@ pub(crate) struct JobFiles<'a> {
 }
 
 /// Removes the files of jobs that have ended. A later command repeats what fails.
-pub async fn remove_ended(api: &Api, namespace: &str, job: Option<&str>) {
-    let Ok(files) = JobFiles::open(api, namespace).await else { return };
+pub async fn remove_ended(client: &HttpsClient, namespace: &str, job: Option<&str>) {
+    let Ok(files) = JobFiles::open(client, namespace).await else { return };
     let jobs = match job {
         Some(job) => vec![job.to_owned()],
         None => {
@@ -63,7 +62,7 @@ pub(crate) async fn inherit(submitter: &Submitter, plan: &mut Plan) -> Result<Op
         return Ok(None);
     }
 
-    let files = JobFiles::open(&submitter.api, &submitter.namespace).await?;
+    let files = JobFiles::open(&submitter.client, &submitter.namespace).await?;
     let contents = plan.environment(&submitter.variables);
     let failed = || format!("it cannot be stored in {}", files.directory.display());
     files.create_directory(plan).with_context(failed)?;
@@ -74,22 +73,21 @@ pub(crate) async fn inherit(submitter: &Submitter, plan: &mut Plan) -> Result<Op
 }
 
 impl<'a> JobFiles<'a> {
-    async fn open(api: &'a Api, namespace: &'a str) -> Result<Self> {
-        let object = api.0.query(ResourceRef::new(&NAMESPACES, "", namespace), &[]).await?;
-        let object: Value = serde_json::from_slice(&object)?;
-        let annotation = |key: &str| object["metadata"]["annotations"][key].as_str();
+    async fn open(client: &'a HttpsClient, namespace: &'a str) -> Result<Self> {
+        let object = Api::<Namespace>::all(client).get(namespace).await?;
 
-        let home = PathBuf::from(annotation(HOME_ANNOTATION).context("the namespace has no home directory")?);
+        let home =
+            PathBuf::from(object.annotation(HOME_ANNOTATION).context("the namespace has no home directory")?);
         ensure!(home.is_dir(), "this host does not have {}", home.display());
         // An administrator's tokens must not end up in a user's home.
-        let uid = annotation(UID_ANNOTATION).unwrap_or_default();
+        let uid = object.annotation(UID_ANNOTATION).unwrap_or_default();
         ensure!(
             uid.parse() == Ok(geteuid().as_raw()),
             "the job runs as UID {uid}, and this command does not"
         );
 
-        let suffix = format!("@{}.env", text(&object, "/metadata/uid"));
-        Ok(Self { api, namespace, directory: home.join(DIRECTORY), suffix })
+        let suffix = format!("@{}.env", object.uid());
+        Ok(Self { client, namespace, directory: home.join(DIRECTORY), suffix })
     }
 
     fn environment(&self, job: &str) -> PathBuf {
@@ -135,14 +133,8 @@ impl<'a> JobFiles<'a> {
         let environment = self.environment(job);
         let is_submitted = is_submitted(&environment);
 
-        let object = match self.api.0.query(ResourceRef::new(&JOBS, self.namespace, job), &[]).await {
-            Err(error) if error.is_not_found() => None,
-            body => Some(serde_json::from_slice::<Value>(&body?)?),
-        };
-        let has_ended = object.as_ref().is_none_or(|object| {
-            object["metadata"]["deletionTimestamp"].is_string()
-                || ["Complete", "Failed"].iter().any(|kind| condition(object, kind).is_some())
-        });
+        let object = Api::<BatchJob>::namespaced(self.client, self.namespace).get_opt(job).await?;
+        let has_ended = object.as_ref().is_none_or(|job| job.is_being_deleted() || job.has_ended());
 
         if has_ended && (is_submitted || object.is_some() && environment.exists()) {
             fs::remove_file(environment)?;
@@ -161,10 +153,8 @@ impl<'a> JobFiles<'a> {
             return Ok(());
         }
 
-        let at = ResourceRef::new(&PODS, self.namespace, "");
-        let pods: Value =
-            serde_json::from_slice(&self.api.0.query(at, &[("labelSelector", &pods_of(job))]).await?)?;
-        let ended: BTreeSet<_> = items(&pods, "/items").filter_map(ended_attempt).collect();
+        let pods = pods_of(self.client, self.namespace, job, "").await?;
+        let ended: BTreeSet<_> = pods.iter().filter_map(ended_attempt).collect();
         for marker in markers.iter().filter(|name| marked_attempt(name).is_some_and(|it| ended.contains(&it)))
         {
             fs::remove_file(self.directory.join(marker))?;
@@ -193,11 +183,10 @@ struct Attempt {
 }
 
 /// Returns the attempt of a pod whose node has seen it exit.
-fn ended_attempt(pod: &Value) -> Option<Attempt> {
-    let reason = pod.pointer("/status/containerStatuses/0/state/terminated/reason")?;
-    let number = |key: &str| pod["metadata"]["annotations"][key].as_str()?.parse().ok();
-    let attempt =
-        Attempt { index: number(INDEX_ANNOTATION)?, restarts: number(RESTART_COUNT_ANNOTATION).unwrap_or(0) };
+fn ended_attempt(pod: &JobPod) -> Option<Attempt> {
+    let reason = pod.exit()?.reason.as_ref()?;
+    let restarts = pod.annotation(RESTART_COUNT_ANNOTATION).and_then(|count| count.parse().ok());
+    let attempt = Attempt { index: pod.index()?, restarts: restarts.unwrap_or(0) };
     (reason != "ContainerStatusUnknown").then_some(attempt)
 }
 

@@ -1,10 +1,11 @@
 //! Lists jobs, or the tasks of an array.
 
-use crate::Api;
+use crate::records;
 use crate::reference::{Reference, resolve_tasks};
 use crate::tasks::{self, Task};
 use anyhow::{Context, Result, ensure};
 use orlop_batch::JobPhase;
+use orlop_client::HttpsClient;
 use orlop_dashboard::queues::{ACTIVE_JOBS, Job, QueueTree};
 
 /// Selects jobs.
@@ -30,8 +31,8 @@ pub struct JobList {
     pub is_queue_unknown: bool,
 }
 
-pub async fn jobs(api: &Api, options: Options<'_>) -> Result<JobList> {
-    let tree = if options.queue.is_some() { api.tree().await? } else { QueueTree::default() };
+pub async fn jobs(client: &HttpsClient, options: Options<'_>) -> Result<JobList> {
+    let tree = if options.queue.is_some() { records::tree(client).await? } else { QueueTree::default() };
     let queues = options.queue.map(|name| tree.selected_by(name));
     let is_wanted = |job: &Job| {
         queues.as_ref().is_none_or(|queues| queues.contains(&*job.status.queue))
@@ -39,7 +40,7 @@ pub async fn jobs(api: &Api, options: Options<'_>) -> Result<JobList> {
     };
 
     let fields = if options.max_finished == 0 { ACTIVE_JOBS } else { "" };
-    let mut jobs = api.selected_jobs(options.namespace, fields, is_wanted).await?;
+    let mut jobs = records::jobs(client, options.namespace, fields, is_wanted).await?;
     jobs.sort_unstable_by(|a, b| a.plan_order().cmp(&b.plan_order()));
 
     let active = jobs.partition_point(|job| job.status.phase != JobPhase::Finished);
@@ -51,10 +52,10 @@ pub async fn jobs(api: &Api, options: Options<'_>) -> Result<JobList> {
 }
 
 /// Returns the tasks of an array, or the one that the reference names.
-pub async fn tasks(api: &Api, namespace: &str, array: &Reference) -> Result<Vec<Task>> {
+pub async fn tasks(client: &HttpsClient, namespace: &str, array: &Reference) -> Result<Vec<Task>> {
     let (job, task) =
-        resolve_tasks(api, namespace, std::slice::from_ref(array)).await?.pop().context("no job found")?;
-    let tasks = tasks::read(api, &job, task).await?;
+        resolve_tasks(client, namespace, std::slice::from_ref(array)).await?.pop().context("no job found")?;
+    let tasks = tasks::read(client, &job, task).await?;
     ensure!(!tasks.is_empty(), "{array} has no tasks to list; see `orlop queue explain {array}`");
 
     Ok(tasks)

@@ -1,21 +1,32 @@
 //! Selects the jobs for `orlop queue cancel --me`, in an order in which cancelling one does not start another.
 
-use crate::api::{Api, is_forbidden};
-use crate::submitter::condition;
-use anyhow::Result;
-use orlop_apimachinery::json::pointer::{flag, items, text};
+use crate::batch_job::BatchJob;
+use crate::records::{self, is_forbidden};
+use anyhow::{Context, Result};
 use orlop_batch::{DEPENDENCIES_ANNOTATION, Dependency, JOB_LABEL, JobPhase, JobStatus, Owner};
+use orlop_client::{Api, HttpsClient, ListOptions};
 use orlop_dashboard::queues::Job;
-use serde_json::Value;
+use orlop_types::authentication::v1::SelfSubjectReview;
+use orlop_types::prelude::*;
+use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
 /// The API server sets it on a workload that enters a queue, and ignores what clients send.
 const SUBMITTER_ANNOTATION: &str = "orlop.dev/submitter";
 
+/// Returns the name under which the API server has authenticated the caller.
+pub async fn user_name(client: &HttpsClient) -> Result<String> {
+    let failed = "cannot determine your user name";
+    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
+
+    let review = Api::<SelfSubjectReview>::all(client).review(&request).await.context(failed)?;
+    review.status.and_then(|status| status.user_info?.username).context(failed)
+}
+
 /// Returns the unfinished jobs that `user` has submitted in a namespace.
-pub async fn list(api: &Api, namespace: &str, user: &str) -> Result<Vec<Job>> {
-    let records = api.jobs(namespace, |job| !job.status.owner.name.is_empty()).await?;
-    let owners = match api.batch_jobs(namespace).await {
+pub async fn list(client: &HttpsClient, namespace: &str, user: &str) -> Result<Vec<Job>> {
+    let records = records::jobs(client, namespace, "", |job| !job.status.owner.name.is_empty()).await?;
+    let owners = match records::list(client, &ListOptions::default().within(namespace), Some).await {
         // A user can have permissions only for other kinds of workloads.
         Err(error) if is_forbidden(&error) => Vec::new(),
         owners => owners?,
@@ -23,24 +34,24 @@ pub async fn list(api: &Api, namespace: &str, user: &str) -> Result<Vec<Job>> {
     Ok(select(records, &owners, user))
 }
 
-fn select(mut jobs: Vec<Job>, owners: &[Value], user: &str) -> Vec<Job> {
+fn select(mut jobs: Vec<Job>, owners: &[BatchJob], user: &str) -> Vec<Job> {
     let recorded: HashSet<&str> = jobs.iter().map(|job| &*job.name).collect();
     let new: Vec<Job> =
         owners.iter().filter_map(expected_record).filter(|job| !recorded.contains(&*job.name)).collect();
     jobs.extend(new);
 
     // The user's pod can name a Job of another user as its owner, or a Job that is not queued.
-    let owners: HashMap<&str, &Value> = owners.iter().map(|job| (text(job, "/metadata/uid"), job)).collect();
+    let owners: HashMap<&str, &BatchJob> = owners.iter().map(|job| (job.uid(), job)).collect();
     let owner_of = |job: &Job| owners.get(&*job.status.owner.uid).copied();
     jobs.retain(|job| {
         job.status.user == user
             && job.status.phase != JobPhase::Finished
             && job.status.outcome.is_none()
-            && owner_of(job).is_none_or(|owner| annotation(owner, SUBMITTER_ANNOTATION) == Some(user))
+            && owner_of(job).is_none_or(|owner| owner.annotation(SUBMITTER_ANNOTATION) == Some(user))
     });
 
     let with_dependencies = jobs.into_iter().map(|job| {
-        let list = owner_of(&job).and_then(|owner| annotation(owner, DEPENDENCIES_ANNOTATION));
+        let list = owner_of(&job).and_then(|owner| owner.annotation(DEPENDENCIES_ANNOTATION));
         // A job with an invalid list never starts.
         (job, list.and_then(|list| Dependency::parse_list(list).ok()).unwrap_or_default())
     });
@@ -51,28 +62,22 @@ fn select(mut jobs: Vec<Job>, owners: &[Value], user: &str) -> Vec<Job> {
     ordered
 }
 
-fn annotation<'v>(object: &'v Value, key: &str) -> Option<&'v str> {
-    object["metadata"]["annotations"][key].as_str()
-}
-
 /// Returns the QueuedJob of an unfinished Job in a queue, which the scheduler writes a moment after the submission.
-fn expected_record(job: &Value) -> Option<Job> {
-    let has_ended = ["Complete", "Failed"].iter().any(|kind| condition(job, kind).is_some());
-    let has_controller = items(job, "/metadata/ownerReferences").any(|owner| flag(owner, "/controller"));
-    if has_ended || has_controller {
+fn expected_record(job: &BatchJob) -> Option<Job> {
+    if job.has_ended() || job.controller_ref().is_some() {
         return None;
     }
 
     let owner = Owner {
         api_version: "batch/v1".to_owned(),
         kind: "Job".to_owned(),
-        name: text(job, "/metadata/name").to_owned(),
-        uid: text(job, "/metadata/uid").to_owned(),
+        name: job.name().to_owned(),
+        uid: job.uid().to_owned(),
     };
-    let user = annotation(job, SUBMITTER_ANNOTATION)?.to_owned();
+    let user = job.annotation(SUBMITTER_ANNOTATION)?.to_owned();
     Some(Job {
-        namespace: text(job, "/metadata/namespace").to_owned(),
-        name: job["metadata"]["labels"][JOB_LABEL].as_str()?.to_owned(),
+        namespace: job.namespace().to_owned(),
+        name: job.label(JOB_LABEL)?.to_owned(),
         hold: false,
         status: JobStatus { user, owner, ..JobStatus::default() },
     })
@@ -99,7 +104,7 @@ fn dependents_first(mut remaining: Vec<(Job, Vec<Dependency>)>) -> Vec<Job> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::Value;
 
     fn owner(name: &str, user: &str, dependencies: &str) -> Value {
         let annotations = json!({SUBMITTER_ANNOTATION: user, DEPENDENCIES_ANNOTATION: dependencies});
@@ -107,11 +112,12 @@ mod tests {
     }
 
     fn record(name: &str, user: &str) -> Job {
-        expected_record(&owner(name, user, "")).unwrap()
+        expected_record(&BatchJob::from_manifest(&owner(name, user, "")).unwrap()).unwrap()
     }
 
     fn selected(records: Vec<Job>, owners: &[Value]) -> Vec<String> {
-        select(records, owners, "ann").into_iter().map(|job| job.name).collect()
+        let owners: Vec<_> = owners.iter().map(|owner| BatchJob::from_manifest(owner).unwrap()).collect();
+        select(records, &owners, "ann").into_iter().map(|job| job.name).collect()
     }
 
     #[test]

@@ -1,21 +1,20 @@
 //! Finds the job that an argument names.
 
-use crate::api::Api;
+use crate::records;
 use anyhow::{Context, Result, bail, ensure};
+use orlop_apimachinery::Reason;
 use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::{Gvr, Reason};
-use orlop_batch::{JOB_LABEL, JobPhase, QUEUED_JOBS};
-use orlop_client::{ApiClient, ListOptions, ResourceRef};
+use orlop_batch::{JOB_LABEL, JobPhase, QueuedJob};
+use orlop_client::{Api, DynamicApi, HttpsClient, ListOptions};
 use orlop_dashboard::queues::Job;
 use orlop_submit::{ID_LABEL, JOB_IDS};
+use orlop_types::resources::{JOBS, QUEUED_JOBS};
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
 /// How long to wait for the QueuedJob of a new Job.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A job ID, `NAME`, `KIND/NAME`, or `KIND.GROUP/NAME` as kubectl prints it. `_TASK` after it names a task of an array.
 #[derive(Clone, Debug)]
@@ -130,13 +129,13 @@ fn replaces(new: &Job, old: &Job) -> bool {
 }
 
 /// Keeps the result of an earlier Job from being taken for that of a new one, which has no QueuedJob yet.
-async fn ensure_latest(api: &Api, job: &Job) -> Result<()> {
+async fn ensure_latest(client: &HttpsClient, job: &Job) -> Result<()> {
     let owner = &job.status.owner;
     if job.status.phase != JobPhase::Finished || owner.api_version != "batch/v1" || owner.kind != "Job" {
         return Ok(());
     }
 
-    match api.0.get(ResourceRef::new(&JOBS, &job.namespace, &owner.name)).await {
+    match DynamicApi::dynamic(client, &JOBS, &job.namespace).get(&owner.name).await {
         Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => {}
         current => ensure!(
             current?.uid() == owner.uid,
@@ -150,44 +149,44 @@ async fn ensure_latest(api: &Api, job: &Job) -> Result<()> {
 }
 
 /// Returns the QueuedJob of a Job that was just submitted, which the scheduler writes a moment later.
-async fn wait_for_record(api: &Api, namespace: &str, reference: &Reference) -> Option<Job> {
+async fn wait_for_record(client: &HttpsClient, namespace: &str, reference: &Reference) -> Option<Job> {
     if reference.kind.is_some() && !reference.has_kind("batch", "Job") {
         return None;
     }
-    let owner = if reference.name.parse::<u32>().is_ok_and(|id| JOB_IDS.contains(&id)) {
-        let label_selector = format!("{ID_LABEL}={}", reference.name);
-        let options =
-            ListOptions { namespace: namespace.to_owned(), label_selector, ..ListOptions::default() };
-        api.0.list(&JOBS, &options).await.ok()?.items.pop()?
-    } else {
-        api.0.get(ResourceRef::new(&JOBS, namespace, &reference.name)).await.ok()?
-    };
-    let name = owner.label(JOB_LABEL)?;
 
-    let start = Instant::now();
-    while start.elapsed() < RECORD_TIMEOUT {
-        let record = api.0.get(ResourceRef::new(&QUEUED_JOBS, namespace, name)).await;
-        let job: Option<Job> = record.ok().and_then(|record| record.parse().ok());
-        if let Some(job) = job.filter(|job| !job.status.owner.name.is_empty()) {
-            return reference.matches(&job).then_some(job);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    None
+    let owners = DynamicApi::dynamic(client, &JOBS, namespace);
+    let owner = if reference.name.parse::<u32>().is_ok_and(|id| JOB_IDS.contains(&id)) {
+        owners
+            .list_matching(&ListOptions::labels(format!("{ID_LABEL}={}", reference.name)))
+            .await
+            .ok()?
+            .pop()?
+    } else {
+        owners.get(&reference.name).await.ok()?
+    };
+
+    let with_owner = |record: Option<QueuedJob>| record.filter(|record| !record.status.owner.name.is_empty());
+    let records = Api::namespaced(client, namespace);
+    let record = records.wait_until(owner.label(JOB_LABEL)?, RECORD_TIMEOUT, with_owner).await.ok()??;
+    Some(Job::from(record)).filter(|job| reference.matches(job))
 }
 
 /// Returns the jobs without duplicates, or an error if any reference does not name exactly one whole job.
-pub(crate) async fn resolve(api: &Api, namespace: &str, references: &[Reference]) -> Result<Vec<Job>> {
+pub(crate) async fn resolve(
+    client: &HttpsClient,
+    namespace: &str,
+    references: &[Reference],
+) -> Result<Vec<Job>> {
     ensure!(
         references.iter().all(|it| it.task.is_none()),
         "this command applies to a whole array; omit _TASK"
     );
-    Ok(resolve_tasks(api, namespace, references).await?.into_iter().map(|(job, _)| job).collect())
+    Ok(resolve_tasks(client, namespace, references).await?.into_iter().map(|(job, _)| job).collect())
 }
 
 /// Like [`resolve`], with the task that each reference names.
 pub(crate) async fn resolve_tasks(
-    api: &Api,
+    client: &HttpsClient,
     namespace: &str,
     references: &[Reference],
 ) -> Result<Vec<(Job, Option<u32>)>> {
@@ -195,22 +194,21 @@ pub(crate) async fn resolve_tasks(
     if let [only] = references
         && only.is_queued_job()
     {
-        match api.0.get(ResourceRef::new(&QUEUED_JOBS, namespace, &only.name)).await {
-            Err(error) if error.is_not_found() => {}
-            job => candidates.push(job?.parse()?),
-        }
+        let record = Api::<QueuedJob>::namespaced(client, namespace).get_opt(&only.name).await?;
+        candidates.extend(record.map(Job::from));
     } else {
-        candidates = api.jobs(namespace, |job| references.iter().any(|it| it.matches(job))).await?;
+        candidates =
+            records::jobs(client, namespace, "", |job| references.iter().any(|it| it.matches(job))).await?;
     }
     let mut jobs: Vec<(Job, Option<u32>)> = Vec::new();
     for reference in references {
         if !candidates.iter().any(|job| reference.matches(job)) {
-            candidates.extend(wait_for_record(api, namespace, reference).await);
+            candidates.extend(wait_for_record(client, namespace, reference).await);
         }
 
         let job = reference.choose(&candidates, namespace)?;
         if job.name != reference.name {
-            ensure_latest(api, &job).await?;
+            ensure_latest(client, &job).await?;
         }
         if jobs.iter().all(|(known, task)| known.name != job.name || *task != reference.task) {
             jobs.push((job, reference.task));

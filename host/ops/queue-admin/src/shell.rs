@@ -2,19 +2,19 @@
 
 mod waiting;
 
-use crate::submitter::{JOBS, PODS, Submitter, condition, is_transient, missing_environment};
+use crate::batch_job::{BatchJob, JobPod};
+use crate::submitter::{Submitter, missing_environment};
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
-use orlop_apimachinery::json::pointer::items;
 use orlop_batch::reason;
-use orlop_client::{ApiClient, DeleteOptions, PatchType, Propagation, WriteOptions};
+use orlop_client::{DeleteOptions, Patch, Propagation};
 use orlop_submit::{JobOptions, Plan, SHELL_LEASE};
+use orlop_types::prelude::*;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Decides the Job of a shell, or of a command. Nothing is written.
 pub async fn plan(submitter: &Submitter, options: &JobOptions, has_command: bool) -> Result<Plan> {
@@ -77,7 +77,9 @@ async fn wait_and_connect(
     if has_timed_out(submitter, &pod).await {
         submitter.report("The shell reached its time limit; request a longer one with --time.");
         // A Job that is deleted before it has failed is recorded as cancelled.
-        let _ = tokio::time::timeout(OUTCOME_TIMEOUT, until_failed(submitter, job)).await;
+        let has_failed = |job: Option<BatchJob>| job.is_none_or(|job| job.failure().is_some()).then_some(());
+        let _ =
+            submitter.jobs().with_timeout(OUTCOME_TIMEOUT).wait_until(job, OUTCOME_TIMEOUT, has_failed).await;
     } else {
         submitter.report(&format!(
             "The shell was killed, perhaps at its time or memory limit; see `orlop queue explain {job}`."
@@ -87,36 +89,21 @@ async fn wait_and_connect(
 }
 
 async fn has_timed_out(submitter: &Submitter, pod: &str) -> bool {
-    let Ok(Some(pod)) = submitter.get(&PODS, pod).await else { return false };
-    items(&pod, "/status/conditions").any(|condition| condition["reason"] == reason::TIME_LIMIT_EXCEEDED)
-}
-
-async fn until_failed(submitter: &Submitter, name: &str) {
-    while let Ok(Some(job)) = submitter.get(&JOBS, name).await
-        && condition(&job, "Failed").is_none()
-    {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let pod = submitter.api::<JobPod>().get(pod).await;
+    pod.is_ok_and(|pod| pod.conditions().any(|condition| condition.reason == reason::TIME_LIMIT_EXCEEDED))
 }
 
 /// Returns only if the lease cannot be renewed any more.
 async fn renew_lease(submitter: &Submitter, job: &str) -> anyhow::Error {
     let start = Instant::now();
-    let options = WriteOptions::default();
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;
 
         let patch = json!({"spec": {"activeDeadlineSeconds": (start.elapsed() + SHELL_LEASE).as_secs()}});
-        let request = submitter.api.0.patch(
-            submitter.at(&JOBS, job),
-            PatchType::Merge,
-            patch.to_string().into(),
-            &options,
-        );
-        if let Err(error) = request.await.with_context(|| format!("cannot keep the Job {job} alive"))
-            && !is_transient(&error)
+        if let Err(error) = submitter.jobs().patch(job, Patch::merge(patch)).await
+            && !error.is_transient()
         {
-            return error;
+            return anyhow::Error::new(error).context(format!("cannot keep the Job {job} alive"));
         }
     }
 }
@@ -124,9 +111,7 @@ async fn renew_lease(submitter: &Submitter, job: &str) -> anyhow::Error {
 async fn delete(submitter: &Submitter, job: &str) {
     // The default for a Job is to orphan its pods.
     let options = DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
-    if let Err(error) = submitter.api.0.delete(submitter.at(&JOBS, job), &options).await
-        && !error.is_not_found()
-    {
+    if let Err(error) = submitter.jobs().delete_with(job, &options).await {
         submitter
             .report(&format!("warning: cannot delete the Job {job}, which expires within a minute: {error}"));
     }

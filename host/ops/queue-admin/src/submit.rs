@@ -2,16 +2,16 @@
 
 mod dependency;
 
-use crate::submitter::{JOBS, PODS, Submitter, condition, is_transient, missing_environment, pods_of};
+use crate::submitter::{Submitter, missing_environment};
 use anyhow::{Context, Result, bail, ensure};
-use orlop_apimachinery::json::pointer::{number, text};
-use orlop_apimachinery::{Gvr, Reason};
-use orlop_client::{ApiClient, WriteOptions};
+use orlop_apimachinery::Reason;
+use orlop_batch::{JOB_LABEL, JobPhase, QueuedJob};
+use orlop_client::ApiError;
 use orlop_submit::{BatchOptions, Plan, Script};
+use orlop_types::core::v1::Service;
+use orlop_types::prelude::*;
 use serde_json::Value;
 use std::time::Duration;
-
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
 
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -64,17 +64,19 @@ pub fn protect_files(plan: &mut Plan, output: bool, error: bool) -> Result<()> {
     Ok(())
 }
 
-async fn ensure_service(submitter: &Submitter, service: &Value) -> Result<()> {
-    let name = text(service, "/metadata/name");
-    if let Some(existing) = submitter.get(&SERVICES, name).await? {
-        let is_same =
-            ["clusterIP", "selector"].iter().all(|field| existing["spec"][field] == service["spec"][field]);
+async fn ensure_service(submitter: &Submitter, manifest: &Value) -> Result<()> {
+    let services = submitter.api::<Service>();
+    let wanted = Service::from_manifest(manifest)?;
+    let name = wanted.name();
+
+    if let Some(existing) = services.get_opt(name).await? {
+        let is_same = existing.spec().cluster_ip == wanted.spec().cluster_ip
+            && existing.spec().selector == wanted.spec().selector;
         ensure!(is_same, "another Service has the name {name}; delete or rename it");
         return Ok(());
     }
 
-    let at = submitter.at(&SERVICES, name);
-    match submitter.api.0.create(at, service.to_string().into(), &WriteOptions::default()).await {
+    match services.create(manifest).await {
         Err(error) if !error.is(Reason::AlreadyExists) => Err(error.into()),
         _ => Ok(()),
     }
@@ -104,7 +106,7 @@ async fn until_finished(submitter: &Submitter, name: &str) -> Result<i32> {
                 }
                 reported = blocked;
             }
-            Err(error) if !is_transient(&error) => return Err(error),
+            Err(error) if !error.downcast_ref().is_some_and(ApiError::is_transient) => return Err(error),
             Err(error) if is_connected => {
                 submitter.report(&format!("warning: {error:#}; still waiting"));
                 is_connected = false;
@@ -119,31 +121,24 @@ async fn until_finished(submitter: &Submitter, name: &str) -> Result<i32> {
 
 /// Returns the scheduler's message if the job cannot start unless something changes.
 async fn why_blocked(submitter: &Submitter, name: &str) -> Option<String> {
-    let job = submitter.get(&JOBS, name).await.ok()??;
-    let record_name = job["metadata"]["labels"][orlop_batch::JOB_LABEL].as_str()?;
-    let record = submitter.get(&orlop_batch::QUEUED_JOBS, record_name).await.ok()??;
-    (text(&record, "/status/phase") == "Blocked").then(|| text(&record, "/status/message").to_owned())
+    let job = submitter.jobs().undecoded().get(name).await.ok()?;
+    let QueuedJob { status, .. } = submitter.api().get(job.label(JOB_LABEL)?).await.ok()?;
+    (status.phase == JobPhase::Blocked).then_some(status.message)
 }
 
 /// Returns the highest exit code of a Job's pods, once it has finished.
 async fn exit_code(submitter: &Submitter, name: &str) -> Result<Option<i32>> {
-    let job = submitter.get(&JOBS, name).await?.with_context(|| format!("the Job {name} was deleted"))?;
-    if condition(&job, "Complete").is_some() {
+    let job = submitter.jobs().get_opt(name).await?.with_context(|| format!("the Job {name} was deleted"))?;
+    if job.is_condition_true("Complete") {
         return Ok(Some(0));
     }
-    if condition(&job, "Failed").is_none() {
-        return Ok(None);
-    }
+    let Some(cause) = job.failure() else { return Ok(None) };
 
     // Pods that were stopped from outside do not show why the script failed.
-    let pods = submitter.list(&PODS, &pods_of(name), "status.phase=Failed").await?;
-    let codes = pods
-        .iter()
-        .filter(|pod| {
-            pod["metadata"]["deletionTimestamp"].is_null() && condition(pod, "DisruptionTarget").is_none()
-        })
-        .map(|pod| number(pod, "/status/containerStatuses/0/state/terminated/exitCode"));
-    let cause = condition(&job, "Failed").map_or("", |failed| text(failed, "/message"));
+    let mut pods = submitter.pods_of(name, "status.phase=Failed").await?;
+    pods.retain(|pod| !pod.is_being_deleted() && !pod.is_condition_true("DisruptionTarget"));
+    let codes = pods.iter().filter_map(|pod| Some(pod.exit()?.exit_code));
+
     submitter.report(&format!("{name} failed; see `orlop queue explain {name}`. {cause}"));
-    Ok(Some(codes.fold(1, i64::max).min(255).try_into()?))
+    Ok(Some(codes.fold(1, i32::max).min(255)))
 }

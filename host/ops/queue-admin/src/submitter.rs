@@ -1,25 +1,22 @@
 //! The API requests that `orlop queue submit` and `orlop queue shell` share.
 
-use crate::api::Api;
+use crate::batch_job::{self, BatchJob, JobPod};
 use crate::directories::{self, HostMounts};
-use crate::job_files;
+use crate::{dashboard, job_files, records};
 use anyhow::{Context as _, Result, bail};
 use http::header::{CONTENT_TYPE, WARNING};
 use nix::sys::stat::{Mode, umask};
-use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::{items, text};
 use orlop_batch::QUEUE_LABEL;
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::{Api, ApiError, HttpsClient};
 use orlop_submit::{Context, Credentials, Enclosing, Error, JOB_IDS, PROJECTS_ANNOTATION, Plan};
-use serde_json::Value;
+use orlop_types::Kind;
+use orlop_types::core::v1::Namespace;
+use orlop_types::meta::v1::Status;
+use orlop_types::prelude::*;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-pub(crate) static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
-pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
-pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 const USER_ANNOTATION: &str = "orlop.dev/user";
 pub(crate) const HOME_ANNOTATION: &str = "orlop.dev/home";
@@ -27,8 +24,8 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A user who submits jobs from this host.
 pub struct Submitter {
-    pub api: Api,
-    /// For streams and the headers of responses.
+    pub client: HttpsClient,
+    /// For commands in pods, and for the warnings in the headers of a response.
     pub kube: kube::Client,
     pub namespace: String,
     /// The files with the user's credentials, on this host.
@@ -63,7 +60,7 @@ impl Submitter {
         let context = self.context().await?;
         let plan = match make(context.clone()) {
             Err(Error::NeedsNodes { selectors }) => {
-                let nodes = self.api.nodes(&self.namespace, &selectors).await?;
+                let nodes = dashboard::nodes(&self.client, &self.namespace, &selectors).await?;
                 make(Context { nodes: Some(nodes), ..context })?
             }
             result => result?,
@@ -77,31 +74,27 @@ impl Submitter {
 
     async fn context(&self) -> Result<Context> {
         let name = &self.namespace;
-        let namespace =
-            self.api.0.query(ResourceRef::new(&NAMESPACES, "", name), &[]).await.with_context(|| {
-                let hint = if name.parse::<u32>().is_ok() {
-                    " (for a number of tasks, use --ntasks, not -n)"
-                } else {
-                    ""
-                };
-                format!("cannot read the namespace {name}{hint}")
-            })?;
-        let namespace: Value = serde_json::from_slice(&namespace)?;
-        let metadata = &namespace["metadata"];
-        let annotation = |key: &str| metadata["annotations"][key].as_str();
-        let projects = annotation(PROJECTS_ANNOTATION).unwrap_or_default().split_terminator(',');
+        let namespace = Api::<Namespace>::all(&self.client).get(name).await.with_context(|| {
+            let hint = if name.parse::<u32>().is_ok() {
+                " (for a number of tasks, use --ntasks, not -n)"
+            } else {
+                ""
+            };
+            format!("cannot read the namespace {name}{hint}")
+        })?;
+        let projects = namespace.annotation(PROJECTS_ANNOTATION).unwrap_or_default().split_terminator(',');
 
-        let tree = self.api.tree().await?;
+        let tree = records::tree(&self.client).await?;
         let variables = self.variables.iter();
         let variables = variables
             .filter_map(|(name, value)| Some((name.to_str()?.to_owned(), value.to_str()?.to_owned())));
         let context = Context {
             id: rand::random_range(JOB_IDS),
             namespace: name.clone(),
-            mandatory_queue: metadata["labels"][QUEUE_LABEL].as_str().map(str::to_owned),
+            mandatory_queue: namespace.label(QUEUE_LABEL).map(str::to_owned),
             queues: tree.queues().iter().map(|queue| (queue.name.clone(), queue.spec.clone())).collect(),
-            user: annotation(USER_ANNOTATION).map(str::to_owned),
-            home: annotation(HOME_ANNOTATION).map(PathBuf::from),
+            user: namespace.annotation(USER_ANNOTATION).map(str::to_owned),
+            home: namespace.annotation(HOME_ANNOTATION).map(PathBuf::from),
             projects: projects.map(PathBuf::from).collect(),
             directory: PathBuf::new(),
             variables: variables.collect(),
@@ -133,23 +126,16 @@ impl Submitter {
         }
     }
 
-    pub(crate) fn at<'a>(&'a self, gvr: &'a Gvr, name: &'a str) -> ResourceRef<'a> {
-        ResourceRef::new(gvr, &self.namespace, name)
+    pub(crate) fn api<K: Kind>(&self) -> Api<'_, K> {
+        Api::namespaced(&self.client, &self.namespace)
     }
 
-    /// Returns `None` if the object does not exist.
-    pub(crate) async fn get(&self, gvr: &Gvr, name: &str) -> Result<Option<Value>> {
-        match self.api.0.query(self.at(gvr, name), &[]).await {
-            Err(error) if error.is_not_found() => Ok(None),
-            body => Ok(Some(serde_json::from_slice(&body?)?)),
-        }
+    pub(crate) fn jobs(&self) -> Api<'_, BatchJob> {
+        self.api()
     }
 
-    pub(crate) async fn list(&self, gvr: &Gvr, labels: &str, fields: &str) -> Result<Vec<Value>> {
-        let parameters = [("labelSelector", labels), ("fieldSelector", fields)];
-        let mut list: Value =
-            serde_json::from_slice(&self.api.0.query(self.at(gvr, ""), &parameters).await?)?;
-        Ok(serde_json::from_value(list["items"].take())?)
+    pub(crate) async fn pods_of(&self, job: &str, fields: &str) -> Result<Vec<JobPod>, ApiError> {
+        batch_job::pods_of(&self.client, &self.namespace, job, fields).await
     }
 
     /// Stores the environment, and creates the Job. If the former fails, `without_environment` decides.
@@ -172,7 +158,7 @@ impl Submitter {
 
     /// Removes a job's files in the home, unless its Job can still run.
     pub(crate) async fn remove_files(&self, job: &str) {
-        job_files::remove_ended(&self.api, &self.namespace, Some(job)).await;
+        job_files::remove_ended(&self.client, &self.namespace, Some(job)).await;
     }
 
     async fn post_job(&self, plan: &Plan) -> Result<Created> {
@@ -185,8 +171,8 @@ impl Submitter {
         let (head, body) = response.with_context(unknown)?.with_context(unknown)?.into_parts();
 
         if !head.status.is_success() {
-            let status: Value = serde_json::from_slice(&body.collect_bytes().await?).context(head.status)?;
-            bail!("cannot create the Job: {}", text(&status, "/message"));
+            let status: Status = serde_json::from_slice(&body.collect_bytes().await?).context(head.status)?;
+            bail!("cannot create the Job: {}", status.message.unwrap_or_default());
         }
 
         let warnings = head.headers.get_all(WARNING).into_iter().map(|header| {
@@ -224,24 +210,4 @@ fn current_umask() -> u32 {
     let mask = umask(Mode::all());
     umask(mask);
     mask.bits()
-}
-
-/// Returns the label selector for the pods of a Job.
-pub(crate) fn pods_of(job: &str) -> String {
-    format!("batch.kubernetes.io/job-name={job}")
-}
-
-/// Returns a condition of a Job or a pod, if it is true.
-pub(crate) fn condition<'v>(object: &'v Value, kind: &str) -> Option<&'v Value> {
-    items(object, "/status/conditions")
-        .find(|condition| condition["type"] == kind && condition["status"] == "True")
-}
-
-/// Whether a command that waits should repeat the request, as during a restart of the API server.
-pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(|error| match error {
-        ApiError::Transport { .. } => true,
-        ApiError::Status(status) => status.code == 429 || status.code >= 500,
-        ApiError::Decode(_) => false,
-    })
 }

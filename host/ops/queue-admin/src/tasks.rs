@@ -1,22 +1,17 @@
 //! The tasks of an array that `orlop queue submit` has created. Their states come from the Job and its pods.
 
-use crate::api::Api;
+use crate::batch_job::{self, BatchJob, JobPod};
 use crate::control::HasEnded;
-use crate::submitter::{JOBS, PODS, pods_of};
-use anyhow::{Context, Result, ensure};
-use orlop_apimachinery::json::pointer::{items, text};
+use anyhow::{Context, Result, bail, ensure};
 use orlop_batch::condition::TIME_LIMIT_EXCEEDED;
 use orlop_batch::{CANCELLED_INDEXES_ANNOTATION, Outcome};
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiError, HttpsClient};
 use orlop_dashboard::queues::Job;
 use orlop_submit::{ARRAY_ANNOTATION, Array, ID_LABEL};
+use orlop_types::prelude::*;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-
-const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
-/// How often a cancellation is tried while the Job changes.
-const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum State {
@@ -50,19 +45,9 @@ pub fn by_state(tasks: &[Task]) -> Vec<(State, Array)> {
     states.into_iter().map(|state| (state, ids(state))).collect()
 }
 
-/// Returns the Job and its task IDs, or `None` if it is not an array or no longer exists.
-async fn read_array(api: &Api, job: &Job) -> Result<Option<(Value, Array)>> {
-    let owner = &job.status.owner;
-    if owner.kind != "Job" {
-        return Ok(None);
-    }
-
-    let object: Value = match api.0.query(ResourceRef::new(&JOBS, &job.namespace, &owner.name), &[]).await {
-        Err(error) if error.is_not_found() => return Ok(None),
-        body => serde_json::from_slice(&body?)?,
-    };
-    let array = object["metadata"]["annotations"][ARRAY_ANNOTATION].as_str().and_then(|ids| ids.parse().ok());
-    Ok(array.filter(|_| object["metadata"]["uid"] == owner.uid).map(|array| (object, array)))
+/// Returns the task IDs of a Job, if it is an array.
+fn array_of(owner: &BatchJob) -> Option<Array> {
+    owner.annotation(ARRAY_ANNOTATION)?.parse().ok()
 }
 
 fn not_an_array(job: &Job) -> String {
@@ -70,18 +55,15 @@ fn not_an_array(job: &Job) -> String {
 }
 
 /// Returns all tasks, which are none unless the job is an array, or else the one with this number.
-pub(crate) async fn read(api: &Api, job: &Job, number: Option<u32>) -> Result<Vec<Task>> {
-    let Some((object, array)) = read_array(api, job).await? else {
+pub(crate) async fn read(client: &HttpsClient, job: &Job, number: Option<u32>) -> Result<Vec<Task>> {
+    let owner = batch_job::owner_of::<BatchJob>(client, job).await?;
+    let Some((array, owner)) = owner.and_then(|owner| Some((array_of(&owner)?, owner))) else {
         ensure!(number.is_none(), not_an_array(job));
         return Ok(Vec::new());
     };
 
-    let selector = pods_of(&job.status.owner.name);
-    let pods =
-        api.0.query(ResourceRef::new(&PODS, &job.namespace, ""), &[("labelSelector", &selector)]).await?;
-    let pods: Value = serde_json::from_slice(&pods)?;
-
-    let mut tasks = tasks(&object, &array, &pods, job.status.outcome);
+    let pods = batch_job::pods_of(client, &job.namespace, owner.name(), "").await?;
+    let mut tasks = tasks(&owner, &array, pods, job.status.outcome);
     if let Some(number) = number {
         tasks.retain(|task| task.number == number);
         ensure!(!tasks.is_empty(), "there is no task {number}; the array has {array}");
@@ -90,78 +72,79 @@ pub(crate) async fn read(api: &Api, job: &Job, number: Option<u32>) -> Result<Ve
 }
 
 /// Parses a list such as `1,3-5`.
-fn indexes(list: &Value) -> BTreeSet<u32> {
-    let array = list.as_str().and_then(|list| list.parse::<Array>().ok());
+fn indexes(list: Option<&str>) -> BTreeSet<u32> {
+    let array = list.and_then(|list| list.parse::<Array>().ok());
     array.iter().flat_map(Array::ids).collect()
 }
 
-fn tasks(job: &Value, array: &Array, pods: &Value, outcome: Option<Outcome>) -> Vec<Task> {
-    let succeeded = indexes(&job["status"]["completedIndexes"]);
-    let failed = indexes(&job["status"]["failedIndexes"]);
-    let cancelled = indexes(&job["metadata"]["annotations"][CANCELLED_INDEXES_ANNOTATION]);
+fn tasks(job: &BatchJob, array: &Array, mut pods: Vec<JobPod>, outcome: Option<Outcome>) -> Vec<Task> {
+    let succeeded = indexes(job.status.completed_indexes.as_deref());
+    let failed = indexes(job.status.failed_indexes.as_deref());
+    let cancelled = indexes(job.annotation(CANCELLED_INDEXES_ANNOTATION));
 
-    let mut pods: Vec<&Value> = items(pods, "/items").collect();
-    pods.sort_by_key(|pod| text(pod, "/metadata/creationTimestamp"));
-    let index_of =
-        |pod: &Value| pod["metadata"]["annotations"][INDEX_ANNOTATION].as_str()?.parse::<u32>().ok();
-    let latest: BTreeMap<u32, &Value> =
-        pods.into_iter().filter_map(|pod| Some((index_of(pod)?, pod))).collect();
+    pods.sort_by_key(JobPod::creation_timestamp);
+    let latest: BTreeMap<u32, &JobPod> = pods.iter().filter_map(|pod| Some((pod.index()?, pod))).collect();
+    let no_pod = JobPod::default();
 
     let task = |(index, number): (u32, u32)| {
-        let pod = latest.get(&index).copied().unwrap_or(&Value::Null);
-        let is_timed_out = items(pod, "/status/conditions").any(|it| it["type"] == TIME_LIMIT_EXCEEDED);
-        let state = match text(pod, "/status/phase") {
+        let pod = latest.get(&index).copied().unwrap_or(&no_pod);
+        let state = match outcome {
             _ if succeeded.contains(&index) => State::Succeeded,
             // The pod of a lost node keeps its phase.
-            "Running" if outcome.is_none() && !failed.contains(&index) => State::Running,
+            None if pod.is_running() && !failed.contains(&index) => State::Running,
             _ if cancelled.contains(&index) => State::Cancelled,
-            _ if is_timed_out => State::TimedOut,
+            _ if pod.condition(TIME_LIMIT_EXCEEDED).is_some() => State::TimedOut,
             _ if failed.contains(&index) => State::Failed,
-            _ if outcome.is_some() => State::Cancelled,
-            _ => State::Waiting,
+            Some(_) => State::Cancelled,
+            None => State::Waiting,
         };
 
-        let field = |pointer: &str| Some(text(pod, pointer).trim().to_owned()).filter(|it| !it.is_empty());
-        let exit = "/status/containerStatuses/0/state/terminated";
-        let reason = field(&format!("{exit}/message")).or_else(|| field("/status/reason"));
+        let exit = pod.exit();
+        let reason = non_empty(exit.and_then(|exit| exit.message.as_deref()))
+            .or_else(|| non_empty(pod.status.reason.as_deref()))
+            .or_else(|| exit?.reason.clone().filter(|reason| reason == "OOMKilled"));
         Task {
-            id: format!("{}_{number}", job["metadata"]["labels"][ID_LABEL].as_str().unwrap_or_default()),
+            id: format!("{}_{number}", job.label(ID_LABEL).unwrap_or_default()),
             number,
             state,
-            exit_code: pod.pointer(&format!("{exit}/exitCode")).and_then(Value::as_i64),
-            node: field("/spec/nodeName"),
-            pod: field("/metadata/name"),
-            reason: reason.or_else(|| field(&format!("{exit}/reason")).filter(|it| it == "OOMKilled")),
+            exit_code: exit.map(|exit| exit.exit_code.into()),
+            node: non_empty(pod.node_name()),
+            pod: non_empty(Some(pod.name())),
+            reason,
         }
     };
     (0..).zip(array.ids()).map(task).collect()
 }
 
+fn non_empty(text: Option<&str>) -> Option<String> {
+    text.map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
 /// Marks a task as cancelled. The Job controller stops its pod, or does not create one.
-pub(crate) async fn cancel(api: &Api, job: &Job, number: u32) -> Result<()> {
-    let mut attempts = 0;
-    loop {
-        let (object, array) = read_array(api, job).await?.with_context(|| not_an_array(job))?;
+pub(crate) async fn cancel(client: &HttpsClient, job: &Job, number: u32) -> Result<()> {
+    let owner = &job.status.owner;
+    ensure!(owner.kind == "Job", not_an_array(job));
+
+    let mark = |current: BatchJob| {
+        let array =
+            array_of(&current).filter(|_| current.uid() == owner.uid).with_context(|| not_an_array(job))?;
         let index = (0..).zip(array.ids()).find_map(|(index, id)| (id == number).then_some(index));
         let index: u32 =
             index.with_context(|| format!("there is no task {number}; the array has {array}"))?;
 
-        let has_ended = ["completedIndexes", "failedIndexes"]
-            .iter()
-            .any(|it| indexes(&object["status"][it]).contains(&index));
+        let ended = [&current.status.completed_indexes, &current.status.failed_indexes];
+        let has_ended = ended.iter().any(|list| indexes(list.as_deref()).contains(&index));
         ensure!(!has_ended && job.status.outcome.is_none(), HasEnded::Task);
 
-        let mut cancelled = indexes(&object["metadata"]["annotations"][CANCELLED_INDEXES_ANNOTATION]);
+        let mut cancelled = indexes(current.annotation(CANCELLED_INDEXES_ANNOTATION));
         cancelled.insert(index);
         let list = cancelled.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
-        let version = &object["metadata"]["resourceVersion"];
-        let patch = json!({"metadata": {"resourceVersion": version, "annotations": {CANCELLED_INDEXES_ANNOTATION: list}}});
+        anyhow::Ok(Some(json!({"metadata": {"annotations": {CANCELLED_INDEXES_ANNOTATION: list}}})))
+    };
 
-        let at = ResourceRef::new(&JOBS, &job.namespace, &job.status.owner.name);
-        match api.0.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await {
-            Err(error) if error.is_conflict() && attempts < MAX_ATTEMPTS => attempts += 1,
-            result => return Ok(result.map(drop)?),
-        }
+    match Api::namespaced(client, &job.namespace).try_modify(&owner.name, mark).await {
+        Err(error) if error.downcast_ref().is_some_and(ApiError::is_not_found) => bail!(not_an_array(job)),
+        marked => marked.map(drop),
     }
 }
 
@@ -175,10 +158,12 @@ mod tests {
             "metadata": {"labels": {ID_LABEL: "7"}, "annotations": {CANCELLED_INDEXES_ANNOTATION: "3"}},
             "status": {"completedIndexes": "0", "failedIndexes": "1,3"},
         });
-        let pod = |created: &str, phase: &str| json!({"metadata": {"creationTimestamp": created, "annotations": {INDEX_ANNOTATION: "2"}}, "status": {"phase": phase}});
-        let pods = json!({"items": [pod("2", "Running"), pod("1", "Failed")]});
+        let pod = |created: &str, phase: &str| json!({"metadata": {"creationTimestamp": created, "annotations": {batch_job::INDEX_ANNOTATION: "2"}}, "status": {"phase": phase}});
+        let pods = [pod("2026-01-02T00:00:00Z", "Running"), pod("2026-01-01T00:00:00Z", "Failed")];
+        let pods = pods.map(|pod| JobPod::from_manifest(&pod).unwrap());
+        let job = BatchJob::from_manifest(&job).unwrap();
 
-        let tasks = tasks(&job, &"700-712:2".parse().unwrap(), &pods, None);
+        let tasks = tasks(&job, &"700-712:2".parse().unwrap(), pods.into(), None);
         assert_eq!(tasks[1].id, "7_702");
         let expected = [
             (State::Waiting, "708-712:2"),

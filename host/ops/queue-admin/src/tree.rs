@@ -1,8 +1,10 @@
 //! Reads the hierarchy of queues with their budgets, and the cluster's free capacity.
 
-use crate::api::{Api, is_forbidden};
+use crate::dashboard;
+use crate::records::{self, is_forbidden};
 use anyhow::{Error, Result, ensure};
 use jiff::Timestamp;
+use orlop_client::HttpsClient;
 use orlop_dashboard::queues::{Queue, QueueTree, budgets};
 use orlop_responses::queues::{BudgetUse, ClusterCapacity};
 
@@ -16,7 +18,7 @@ pub struct Overview<'a> {
 
 /// Describes the queue `root` and its descendants, or all queues. `warn` gets the reason for each missing part.
 pub async fn overview<'a>(
-    api: &Api,
+    client: &HttpsClient,
     tree: &'a QueueTree,
     root: Option<&str>,
     namespace: &str,
@@ -29,25 +31,27 @@ pub async fn overview<'a>(
 
     let mut budgets = Vec::new();
     if queues.iter().any(|queue| !queue.spec.budgets.is_empty()) {
-        budgets = read_budgets(api, tree, namespace, warn).await?;
+        budgets = read_budgets(client, tree, namespace, warn).await?;
         budgets.retain(|budget| queues.iter().any(|queue| queue.name == budget.queue));
     }
 
-    let capacity = api.capacity().await.inspect_err(warn).ok();
+    let capacity = dashboard::capacity(client).await.inspect_err(warn).ok();
     Ok(Overview { queues, budgets, capacity })
 }
 
 async fn read_budgets(
-    api: &Api,
+    client: &HttpsClient,
     tree: &QueueTree,
     namespace: &str,
     warn: fn(&Error),
 ) -> Result<Vec<BudgetUse>> {
-    let records = match api.usage().await {
-        Err(error) if is_forbidden(&error) => match api.own_usage(namespace).await.inspect_err(warn) {
-            Ok(own) => return Ok(own.budgets),
-            Err(_) => None,
-        },
+    let records = match records::usage(client).await {
+        Err(error) if is_forbidden(&error) => {
+            match dashboard::own_usage(client, namespace).await.inspect_err(warn) {
+                Ok(own) => return Ok(own.budgets),
+                Err(_) => None,
+            }
+        }
         all => Some(all?),
     };
     Ok(budgets(tree, records.as_deref(), Timestamp::now())?)

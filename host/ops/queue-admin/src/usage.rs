@@ -2,10 +2,12 @@
 
 mod ledger;
 
-use crate::api::{Api, is_forbidden};
+use crate::dashboard;
+use crate::records::{self, is_forbidden};
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
 pub use ledger::{Dimension, Query, Report, Row};
+use orlop_client::HttpsClient;
 
 /// Selects the usage to include.
 #[derive(Clone, Copy, Debug)]
@@ -16,11 +18,11 @@ pub struct Filter<'a> {
 }
 
 /// A user who may not list QueueUsages gets only their own usage, with a note.
-pub async fn read(api: &Api, query: &Query, filter: Filter<'_>) -> Result<Report> {
+pub async fn read(client: &HttpsClient, query: &Query, filter: Filter<'_>) -> Result<Report> {
     let mut note = None;
-    let mut records = match api.usage().await {
+    let mut records = match records::usage(client).await {
         Err(error) if is_forbidden(&error) => {
-            let own = api.own_usage("").await?;
+            let own = dashboard::own_usage(client, "").await?;
             ensure!(
                 filter.user.is_none_or(|user| user == own.user),
                 "you may see only the usage of {}; ask an administrator for the report or for permission to list \
@@ -34,7 +36,7 @@ pub async fn read(api: &Api, query: &Query, filter: Filter<'_>) -> Result<Report
     };
 
     if let Some(name) = filter.queue {
-        let tree = api.tree().await?;
+        let tree = records::tree(client).await?;
         let queues = tree.selected_by(name);
         records.retain(|record| queues.contains(&*record.queue));
         let is_known = !records.is_empty() || !tree.subtree(name).is_empty();

@@ -7,6 +7,7 @@ use orlop_batch::{
     REQUEUES_LEFT_ANNOTATION, RESTART_COUNT_ANNOTATION, TIME_LIMIT_ANNOTATION,
 };
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The name of the pod's container.
@@ -51,72 +52,61 @@ impl Plan {
     /// Returns the Job.
     #[must_use]
     pub fn job(&self) -> Value {
-        let mut metadata = json!({
-            "name": self.name,
-            "namespace": self.context.namespace,
-            "labels": {QUEUE_LABEL: self.queue.name, ID_LABEL: self.context.id.to_string()},
-        });
-
+        let mut annotations = BTreeMap::new();
         if let Some(limit) = self.time_limit {
-            metadata["annotations"][TIME_LIMIT_ANNOTATION] = json!(limit);
+            annotations.insert(TIME_LIMIT_ANNOTATION, json!(limit));
         }
         if self.script.is_some() {
             let requeues = if self.options.no_requeue { 0 } else { MAX_REQUEUES };
-            metadata["annotations"][REQUEUES_LEFT_ANNOTATION] = json!(requeues.to_string());
+            annotations.insert(REQUEUES_LEFT_ANNOTATION, json!(requeues.to_string()));
         }
         if let Some(array) = &self.options.array {
-            metadata["annotations"][GANG_SIZE_ANNOTATION] = json!("1");
-            metadata["annotations"][ARRAY_ANNOTATION] = json!(array.to_string());
+            annotations.insert(GANG_SIZE_ANNOTATION, json!("1"));
+            annotations.insert(ARRAY_ANNOTATION, json!(array.to_string()));
         }
         if !self.dependencies.is_empty() {
             let entries: Vec<_> = self.dependencies.iter().map(dependency_entry).collect();
-            metadata["annotations"][DEPENDENCIES_ANNOTATION] = json!(entries.join(","));
+            annotations.insert(DEPENDENCIES_ANNOTATION, json!(entries.join(",")));
         }
+
+        let metadata = without_nulls(json!({
+            "name": self.name,
+            "namespace": self.context.namespace,
+            "labels": {QUEUE_LABEL: self.queue.name, ID_LABEL: self.context.id.to_string()},
+            "annotations": (!annotations.is_empty()).then_some(annotations),
+        }));
         json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": self.job_spec()})
     }
 
     fn job_spec(&self) -> Value {
-        let mut spec = json!({
+        let array = self.options.array.as_ref();
+        let is_shell = self.script.is_none();
+        let disrupted = json!({"type": "DisruptionTarget", "status": "True"});
+        let ignore_disruptions = json!({"rules": [{"action": "Ignore", "onPodConditions": [disrupted]}]});
+
+        without_nulls(json!({
             "completionMode": "Indexed",
             "completions": self.pods(),
+            "parallelism": array.map_or_else(|| json!(self.pods()), |array| json!(array.parallelism())),
+            "backoffLimit": array.is_none().then_some(0),
+            "backoffLimitPerIndex": array.is_some().then_some(0),
+            "successPolicy": self.has_workers().then(|| json!({"rules": [{"succeededIndexes": "0"}]})),
+            "podFailurePolicy": (!is_shell).then_some(ignore_disruptions),
+            "activeDeadlineSeconds": is_shell.then_some(SHELL_LEASE.as_secs()),
+            "ttlSecondsAfterFinished": if is_shell { 0 } else { self.queue.retention.0.div_ceil(1000) },
             "template": self.pod_template(),
-        });
-
-        if let Some(array) = &self.options.array {
-            spec["parallelism"] = json!(array.parallelism());
-            spec["backoffLimitPerIndex"] = json!(0);
-        } else {
-            spec["parallelism"] = json!(self.pods());
-            spec["backoffLimit"] = json!(0);
-        }
-        if self.has_workers() {
-            spec["successPolicy"] = json!({"rules": [{"succeededIndexes": "0"}]});
-        }
-
-        if self.script.is_some() {
-            let disrupted = json!({"type": "DisruptionTarget", "status": "True"});
-            spec["podFailurePolicy"] =
-                json!({"rules": [{"action": "Ignore", "onPodConditions": [disrupted]}]});
-            spec["ttlSecondsAfterFinished"] = json!(self.queue.retention.0.div_ceil(1000));
-        } else {
-            spec["activeDeadlineSeconds"] = json!(SHELL_LEASE.as_secs());
-            spec["ttlSecondsAfterFinished"] = json!(0);
-        }
-        spec
+        }))
     }
 
     fn pod_template(&self) -> Value {
-        let labels = json!({ID_LABEL: self.context.id.to_string()});
-        let mut metadata = json!({"labels": labels, "annotations": {END_TIME_ANNOTATION: ""}});
-        for feature in NODE_FEATURES {
-            metadata["annotations"][feature] = json!("true");
-        }
+        let mut annotations = BTreeMap::from([(END_TIME_ANNOTATION.to_owned(), json!(""))]);
+        annotations.extend(NODE_FEATURES.map(|feature| (feature.to_owned(), json!("true"))));
 
         let mut files = Vec::new();
         for (name, text) in launcher::files(self) {
             let annotation = format!("submit.orlop.dev/{}", name.trim_start_matches("slurm_"));
             files.push(annotation_file(name, &annotation));
-            metadata["annotations"][annotation] = json!(text);
+            annotations.insert(annotation, json!(text));
         }
 
         let mut volumes = vec![
@@ -134,38 +124,45 @@ impl Plan {
                 .push(json!({"name": format!("fs-{index}"), "persistentVolumeClaim": {"claimName": claim}}));
         }
 
-        let mut spec = json!({
+        let has_several_nodes = self.allocation.nodes > 1;
+        let domain = format!("{SERVICE}.{}.svc.cluster.local", self.context.namespace);
+        let labels = without_nulls(json!({
+            ID_LABEL: self.context.id.to_string(),
+            SERVICE_LABEL: has_several_nodes.then_some(SERVICE),
+        }));
+        let spec = without_nulls(json!({
             "restartPolicy": "Never",
             "enableServiceLinks": false,
             "containers": [self.container()],
             "volumes": volumes,
-        });
-        self.placement.constrain(&mut spec);
+            "nodeSelector": self.placement.node_selector(),
+            "affinity": self.affinity(),
+            "subdomain": has_several_nodes.then_some(SERVICE),
+            "dnsConfig": has_several_nodes.then(|| json!({"searches": [domain]})),
+        }));
+        json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": spec})
+    }
 
+    fn affinity(&self) -> Option<Value> {
+        let own_pods = json!({"matchLabels": {ID_LABEL: self.context.id.to_string()}});
         let own_nodes = (self.allocation.nodes > 1)
-            .then(|| json!({"topologyKey": HOSTNAME_LABEL, "labelSelector": {"matchLabels": labels}}));
+            .then(|| json!({"topologyKey": HOSTNAME_LABEL, "labelSelector": own_pods}));
         let apart: Vec<_> = own_nodes.into_iter().chain(self.placement.exclusivity()).collect();
-        if !apart.is_empty() {
-            spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                json!(apart);
-        }
 
-        if self.allocation.nodes > 1 {
-            spec["subdomain"] = json!(SERVICE);
-            spec["dnsConfig"] =
-                json!({"searches": [format!("{SERVICE}.{}.svc.cluster.local", self.context.namespace)]});
-            metadata["labels"][SERVICE_LABEL] = json!(SERVICE);
-        }
-        json!({"metadata": metadata, "spec": spec})
+        let required = |rule: Value| json!({"requiredDuringSchedulingIgnoredDuringExecution": rule});
+        let to_nodes = self.placement.node_affinity().map(required);
+        let from_pods = (!apart.is_empty()).then(|| required(apart.into()));
+        (to_nodes.is_some() || from_pods.is_some())
+            .then(|| without_nulls(json!({"nodeAffinity": to_nodes, "podAntiAffinity": from_pods})))
     }
 
     fn container(&self) -> Value {
-        let mut resources = json!({"cpu": self.allocation.cpus_per_node.to_string()});
+        let mut resources = BTreeMap::from([("cpu", self.allocation.cpus_per_node.to_string())]);
         if let Some(size) = self.allocation.mebibytes_per_node {
-            resources["memory"] = json!(format!("{size}Mi"));
+            resources.insert("memory", format!("{size}Mi"));
         }
         if self.allocation.gpus_per_node > 0 {
-            resources[&self.placement.gpu_resource] = json!(self.allocation.gpus_per_node.to_string());
+            resources.insert(&self.placement.gpu_resource, self.allocation.gpus_per_node.to_string());
         }
 
         let restart_count = format!("metadata.annotations['{RESTART_COUNT_ANNOTATION}']");
@@ -211,6 +208,14 @@ impl Plan {
         }
         mounts
     }
+}
+
+/// Leaves out the fields of an object that are `None`.
+fn without_nulls(mut object: Value) -> Value {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    object
 }
 
 fn dependency_entry(dependency: &Dependency) -> String {

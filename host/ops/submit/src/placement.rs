@@ -120,8 +120,22 @@ impl Placement {
         NodeSize { gpus: amount(&self.gpu_resource), cpus: amount("cpu"), mebibytes: amount("memory") >> 20 }
     }
 
-    /// Sets the node selector and the node affinity of a pod.
-    pub(crate) fn constrain(&self, spec: &mut Value) {
+    /// Returns the labels of the job's nodes, if they are all that constrains it.
+    fn only_labels(&self) -> Option<&Labels> {
+        let [only] = &self.alternatives[..] else { return None };
+        (self.required.is_empty() && self.excluded.is_empty()).then_some(only)
+    }
+
+    pub(crate) fn node_selector(&self) -> Option<&Labels> {
+        self.only_labels().filter(|labels| !labels.is_empty())
+    }
+
+    /// Returns the required node affinity, unless a node selector can express the constraints.
+    pub(crate) fn node_affinity(&self) -> Option<Value> {
+        if self.only_labels().is_some() {
+            return None;
+        }
+
         let by_name = [("In", &self.required), ("NotIn", &self.excluded)];
         let by_name = by_name.into_iter().filter(|(_, names)| !names.is_empty());
         let by_name: Vec<_> = by_name
@@ -133,14 +147,7 @@ impl Placement {
                 labels.iter().map(|(key, value)| json!({"key": key, "operator": "In", "values": [value]}));
             json!({"matchExpressions": by_label.chain(by_name.clone()).collect::<Vec<_>>()})
         };
-        match &self.alternatives[..] {
-            [only] if only.is_empty() && by_name.is_empty() => {}
-            [only] if by_name.is_empty() => spec["nodeSelector"] = json!(only),
-            all => {
-                spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                    json!({"nodeSelectorTerms": all.iter().map(term).collect::<Vec<_>>()});
-            }
-        }
+        Some(json!({"nodeSelectorTerms": self.alternatives.iter().map(term).collect::<Vec<_>>()}))
     }
 
     /// Returns the anti-affinity that keeps other jobs from the fraction of a CPU that an exclusive job leaves.

@@ -4,16 +4,19 @@ use crate::block_on;
 use crate::plugin::finalizers::{FinalizerAction, summarize};
 use crate::plugin::{Verdict, exit_code};
 use anyhow::{Context, Result, ensure};
-use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ResourceExt};
+use orlop_apimachinery::Object;
 use orlop_attach::installation::SCHEDULER_NAME;
 use orlop_attach::uninstall::Uninstaller;
 use orlop_attach::{Installation, replicas};
-use orlop_kubeconfig::{ClusterFlags, api_client};
-use orlop_plugin_admin::api::api;
+use orlop_client::{Api, HttpsClient, ListOptions};
+use orlop_kubeconfig::ClusterFlags;
 use orlop_plugin_admin::attached::{PluginHost, plugin_host};
 use orlop_plugin_admin::finalizers::all_holders;
+use orlop_plugin_api::SchedulerProfile;
+use orlop_types::core::v1::Pod;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// `helm uninstall` returns before the garbage collector has deleted the pods.
@@ -50,13 +53,12 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 async fn uninstall(args: Args) -> Result<Verdict> {
-    let kube = args.cluster.kubeconfigs().kube_client().await?;
+    let client = args.cluster.kubeconfigs().streaming_client().await?;
     ensure!(
-        plugin_host(&kube).await? != PluginHost::Orlop,
+        plugin_host(&client).await? != PluginHost::Orlop,
         "this is an Orlop cluster, to which nothing is attached"
     );
 
-    let client = api_client(&kube);
     let recorded = Installation::discover(&client).await?.map(|installation| installation.namespace);
     let namespace = recorded.as_deref().or(args.namespace.as_deref()).unwrap_or(super::DEFAULT_NAMESPACE);
     ensure!(
@@ -64,7 +66,7 @@ async fn uninstall(args: Args) -> Result<Verdict> {
         "Orlop is installed in the namespace {namespace}"
     );
 
-    if let Some(replica) = running_replica(&kube, namespace).await.context("cannot list the replicas")? {
+    if let Some(replica) = running_replica(&client, namespace).await.context("cannot list the replicas")? {
         eprintln!(
             "{}: the replica {} is running; first run `helm uninstall` or stop `orlop attach run`. A replica that was \
              killed counts until its Lease expires",
@@ -80,8 +82,8 @@ async fn uninstall(args: Args) -> Result<Verdict> {
     let uninstaller = Uninstaller { client: &client, dry_run: args.dry_run, report: &report };
     uninstaller.detach(namespace).await?;
 
-    report_pods(&kube).await.context("cannot check for pods of the scheduler")?;
-    let has_finalizers = recorded.is_some() && handle_finalizers(&kube, &args).await?;
+    report_pods(&client).await.context("cannot check for pods of the scheduler")?;
+    let has_finalizers = recorded.is_some() && handle_finalizers(&client, &args).await?;
 
     if args.purge && has_finalizers && args.finalizers.is_none() {
         eprintln!(
@@ -100,28 +102,29 @@ async fn uninstall(args: Args) -> Result<Verdict> {
 }
 
 /// Waits for terminating pods. Their Leases outlive them, because Helm has already removed their permissions.
-async fn running_replica(client: &kube::Client, namespace: &str) -> Result<Option<replicas::Replica>> {
-    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Pod"));
-    let pods = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource);
+async fn running_replica(client: &HttpsClient, namespace: &str) -> Result<Option<replicas::Replica>> {
+    let pods = Api::<Pod>::namespaced(client, namespace).undecoded();
     let start = Instant::now();
 
-    for replica in replicas::list(&api_client(client), namespace).await? {
+    // Returns whether the pod is gone, once that is decided.
+    let is_gone = |pod: Option<Arc<Object>>| {
+        let Some(pod) = pod else { return Some(true) };
+        let timeout = if pod.is_being_deleted() { TERMINATION_TIMEOUT } else { DELETION_TIMEOUT };
+        (start.elapsed() > timeout).then_some(false)
+    };
+
+    for replica in replicas::list(client, namespace).await? {
         let Some(name) = &replica.pod else { return Ok(Some(replica)) };
-        while let Some(pod) = pods.get_opt(name).await? {
-            let is_terminating = pod.metadata.deletion_timestamp.is_some();
-            let timeout = if is_terminating { TERMINATION_TIMEOUT } else { DELETION_TIMEOUT };
-            if start.elapsed() > timeout {
-                return Ok(Some(replica));
-            }
-            tokio::time::sleep(Duration::from_millis(500)).await;
+        if pods.wait_until(name, TERMINATION_TIMEOUT, is_gone).await? != Some(true) {
+            return Ok(Some(replica));
         }
     }
     Ok(None)
 }
 
 /// Returns whether objects keep a finalizer.
-async fn handle_finalizers(client: &kube::Client, args: &Args) -> Result<bool> {
-    let holders = match all_holders(&api(client.clone(), "Plugin", "plugins")).await {
+async fn handle_finalizers(client: &HttpsClient, args: &Args) -> Result<bool> {
+    let holders = match all_holders(client).await {
         Err(error) if args.finalizers == Some(FinalizerAction::Keep) => {
             eprintln!("warning: cannot check for finalizers: {error}");
             return Ok(true);
@@ -147,23 +150,21 @@ async fn handle_finalizers(client: &kube::Client, args: &Args) -> Result<bool> {
     Ok(false)
 }
 
-async fn report_pods(client: &kube::Client) -> Result<()> {
+async fn report_pods(client: &HttpsClient) -> Result<()> {
     let mut profiles = BTreeSet::from([SCHEDULER_NAME.to_owned()]);
-    match api(client.clone(), "SchedulerProfile", "schedulerprofiles").list(&ListParams::default()).await {
-        Err(kube::Error::Api(status)) if status.code == 404 => {}
-        list => profiles
-            .extend(list?.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(SCHEDULER_NAME))),
+    match Api::<SchedulerProfile>::all(client).undecoded().list().await {
+        Err(error) if error.is_not_found() => {}
+        list => profiles.extend(
+            list?.iter().map(|it| it.name().to_owned()).filter(|name| name.starts_with(SCHEDULER_NAME)),
+        ),
     }
 
-    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Pod"));
-    let pods = Api::<DynamicObject>::all_with(client.clone(), &resource);
+    let metadata = client.metadata_only();
+    let pods = Api::<Pod>::all(&metadata).undecoded();
     for profile in profiles {
         let selector = format!("spec.schedulerName={profile},status.phase!=Succeeded,status.phase!=Failed");
-        let found = pods.list_metadata(&ListParams::default().fields(&selector)).await?;
-        let names: Vec<_> = found
-            .iter()
-            .map(|pod| format!("{}/{}", pod.namespace().unwrap_or_default(), pod.name_any()))
-            .collect();
+        let found = pods.list_matching(&ListOptions::fields(selector)).await?;
+        let names: Vec<_> = found.iter().map(|pod| format!("{}/{}", pod.namespace(), pod.name())).collect();
 
         if !names.is_empty() {
             println!("These pods name the scheduler {profile}:\n{}", summarize(&names));

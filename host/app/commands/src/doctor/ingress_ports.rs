@@ -1,12 +1,12 @@
 //! Finds the nodes whose ingress controller lacks a port that routes need.
 
-use orlop_apimachinery::{ErrorChain, Gvr};
+use orlop_apimachinery::ErrorChain;
 use orlop_client::ingress_status::IngressStatus;
-use orlop_client::{ApiClient, ListOptions};
+use orlop_client::{ApiClient, DynamicApi};
 use orlop_doctor::{Report, Severity};
+use orlop_types::resources::NODES;
 use std::time::Duration;
 
-const NODES: Gvr = Gvr::new("", "v1", "nodes");
 const TIMEOUT: Duration = Duration::from_secs(20);
 const REMEDY: &str = "free the port, or exclude the node with the annotation orlop.dev/node-selector of the \
                       IngressClass orlop";
@@ -21,8 +21,8 @@ fn cause(status: &IngressStatus, port: u16) -> String {
 
 /// Adds a warning for each such port.
 pub(super) async fn examine(client: &dyn ApiClient, report: &mut Report) {
-    let nodes = match tokio::time::timeout(TIMEOUT, client.list(&NODES, &ListOptions::default())).await {
-        Ok(Ok(nodes)) => nodes.items,
+    let nodes = match tokio::time::timeout(TIMEOUT, DynamicApi::dynamic(client, &NODES, "").list()).await {
+        Ok(Ok(nodes)) => nodes,
         Ok(Err(error)) => {
             return report.not_examined.push(format!("the ingress's ports: {}", ErrorChain(&error)));
         }

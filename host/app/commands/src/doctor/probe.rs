@@ -1,11 +1,11 @@
 //! Gives `orlop doctor --probe` its API clients and signals.
 
 use anyhow::Result;
-use k8s_openapi::api::core::v1::Pod;
 use kube::api::AttachParams;
 use orlop_doctor::Report;
 use orlop_doctor::probe_pods::{self, ExecRequest, ExecResult};
 use orlop_kubeconfig::Kubeconfigs;
+use orlop_types::core::v1::Pod;
 use std::io::Write;
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};

@@ -2,9 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use futures::StreamExt;
-use orlop_apimachinery::Gvr;
 use orlop_client::transfer::{MAX_PART, Operation, Transfer};
-use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_client::{Api, HttpsClient, ListOptions};
+use orlop_types::core::v1::Node;
 use std::path::Path;
 use tokio::io::AsyncReadExt;
 
@@ -15,10 +15,12 @@ const CONCURRENCY: usize = 4;
 pub(super) async fn import(client: &HttpsClient, file: &Path, label_selector: String) -> Result<()> {
     let metadata = file.metadata().with_context(|| format!("cannot read {}", file.display()))?;
     ensure!(metadata.is_file(), "{} is not a regular file; save the archive to one first", file.display());
-    let options = ListOptions { label_selector, ..ListOptions::default() };
+
     let nodes =
-        client.list(&Gvr::new("", "v1", "nodes"), &options).await.context("cannot list the nodes")?.items;
+        Api::<Node>::all(client).undecoded().list_matching(&ListOptions::labels(label_selector)).await;
+    let nodes = nodes.context("cannot list the nodes")?;
     ensure!(!nodes.is_empty(), "no node matches; see `kubectl get nodes --show-labels`");
+
     let each =
         futures::stream::iter(&nodes).map(async |node| (node.name(), send(client, node.name(), file).await));
     let (mut results, mut failed) = (each.buffer_unordered(CONCURRENCY), Vec::new());

@@ -2,7 +2,7 @@
 
 use crate::terminal;
 use anyhow::Result;
-use orlop_kubeconfig::{ClusterFlags, api_client};
+use orlop_kubeconfig::ClusterFlags;
 use orlop_plugin_admin::{Environment, Progress, Session, attached};
 use orlop_plugin_tools::interpreters::InterpreterStore;
 use orlop_roles::{embedded, user_cache};
@@ -18,9 +18,7 @@ pub(super) fn environment() -> Environment {
 
 /// Creates a session without a request.
 pub(super) async fn open(flags: &ClusterFlags) -> Result<Session> {
-    let client = flags.kubeconfigs().kube_client().await?;
-    let api_client = api_client(&client);
-    Ok(Session::new(environment(), client, api_client))
+    Ok(Session::new(environment(), flags.kubeconfigs().streaming_client().await?))
 }
 
 /// Creates a session, and fails if the cluster has no Plugins.

@@ -3,13 +3,15 @@
 use super::connection::connect;
 use super::{ClusterFlags, Verdict, show};
 use anyhow::Result;
-use kube::core::DynamicObject;
-use orlop_plugin_admin::api::{field, is_built_in};
+use orlop_apimachinery::Object;
 use orlop_plugin_admin::last_applied::LAST_APPLIED;
-use orlop_plugin_admin::{cluster, replacement, stranded};
-use orlop_plugin_set::object::{MODULE, PLUGINS};
+use orlop_plugin_admin::{cluster, lookup, replacement, status, stranded};
+use orlop_plugin_api::Plugin;
+use orlop_plugin_api::annotations::MODULE;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use std::io::Write;
+use std::sync::Arc;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ListArgs {
@@ -32,8 +34,9 @@ enum Format {
 }
 
 pub(super) async fn list(args: ListArgs) -> Result<Verdict> {
-    let mut plugins = cluster::list(&connect(&args.connection).await?).await?;
-    plugins.retain(|plugin| !(args.custom && is_built_in(plugin)));
+    let all = lookup::list(&connect(&args.connection).await?).await?;
+    let shown = all.into_iter().filter(|(plugin, _)| !(args.custom && lookup::is_built_in(plugin)));
+    let (plugins, objects): (Vec<_>, Vec<_>) = shown.unzip();
 
     let mut out = std::io::stdout();
     match args.output {
@@ -41,44 +44,44 @@ pub(super) async fn list(args: ListArgs) -> Result<Verdict> {
             let rows: Vec<_> = plugins.iter().map(row).collect();
             show::table(["NAME", "KIND", "STATE", "FAILURES", "MESSAGE"], &rows)?;
         }
-        Format::Json => writeln!(out, "{:#}", document(plugins, "Plugin"))?,
-        Format::Yaml => write!(out, "{}", orlop_yaml::to_string(&document(plugins, "Plugin")))?,
-        Format::Name => plugins.iter().try_for_each(|plugin| writeln!(out, "{}", name(plugin)))?,
+        Format::Json => writeln!(out, "{:#}", document(&objects))?,
+        Format::Yaml => write!(out, "{}", orlop_yaml::to_string(&document(&objects)))?,
+        Format::Name => plugins.iter().try_for_each(|plugin| writeln!(out, "{}", plugin.name()))?,
     }
     Ok(Verdict::Success)
 }
 
-fn name(plugin: &DynamicObject) -> String {
-    plugin.metadata.name.clone().unwrap_or_default()
-}
-
-fn row(plugin: &DynamicObject) -> [String; 5] {
-    let status = |name: &str| field(plugin, &format!("/status/{name}"));
-    let kind =
-        Some(status("kind")).filter(|kind| !kind.is_empty()).unwrap_or_else(|| field(plugin, "/spec/kind"));
+fn row(plugin: &Plugin) -> [String; 5] {
+    let kind = if plugin.status.kind.is_empty() { &plugin.spec.kind } else { &plugin.status.kind };
     let mut message = match replacement::describe(plugin) {
-        Some(replaces) => format!("{replaces}; {}", status("message")),
-        None => status("message"),
+        Some(replaces) => format!("{replaces}; {}", plugin.status.message),
+        None => plugin.status.message.clone(),
     };
     if let Some(finalizers) = stranded::describe(plugin) {
         message = format!("{message}; {finalizers}");
     }
-    [name(plugin), kind, status("state"), status("failures"), message]
+    [
+        plugin.name().to_owned(),
+        kind.clone(),
+        cluster::state_name(plugin).to_owned(),
+        status::failures(plugin),
+        message,
+    ]
 }
 
 /// Returns the objects as `kubectl get` prints them, without the megabytes of their modules.
-pub(super) fn document(objects: Vec<DynamicObject>, kind: &str) -> Value {
-    let items = objects.into_iter().map(|object| without_module(object, kind));
+pub(super) fn document(objects: &[Arc<Object>]) -> Value {
+    let items = objects.iter().map(|object| without_module(object));
     json!({ "apiVersion": "v1", "kind": "List", "items": Vec::from_iter(items) })
 }
 
-pub(super) fn without_module(mut object: DynamicObject, kind: &str) -> DynamicObject {
-    object.types = Some(kube::core::TypeMeta { api_version: PLUGINS.api_version(), kind: kind.to_owned() });
-    object.metadata.managed_fields = None;
-    if let Some(annotations) = &mut object.metadata.annotations {
+/// It edits JSON, so that the fields of a newer release are printed too.
+pub(super) fn without_module(object: &Object) -> Value {
+    let mut object = object.to_unmanaged_value();
+    if let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations") {
         annotations.retain(|key, _| key != MODULE && key != LAST_APPLIED);
     }
-    if let Some(inline) = object.data.pointer_mut("/spec/source/inline") {
+    if let Some(inline) = object.pointer_mut("/spec/source/inline") {
         *inline = "".into();
     }
     object

@@ -3,9 +3,10 @@
 use super::connection::connect;
 use super::{Output, PromoteArgs, RollbackArgs, ShowArgs, Verdict, list, show};
 use anyhow::Result;
-use kube::core::DynamicObject;
-use orlop_plugin_admin::api::{field, get, number};
+use orlop_plugin_admin::lookup::get;
 use orlop_plugin_admin::{Session, cluster, promotion};
+use orlop_plugin_api::{Plugin, PluginRevision};
+use orlop_types::prelude::*;
 
 pub(super) async fn history(ShowArgs { plugin: args, output }: ShowArgs) -> Result<Verdict> {
     let session = connect(&args.connection).await?;
@@ -16,27 +17,25 @@ pub(super) async fn history(ShowArgs { plugin: args, output }: ShowArgs) -> Resu
 pub(super) async fn print_history(
     session: &Session,
     name: &str,
-    plugin: &DynamicObject,
+    plugin: &Plugin,
     output: Output,
 ) -> Result<Verdict> {
-    let active = number(plugin, "/status/activeRevision");
-    let row = |revision: &DynamicObject| {
-        let number = number(revision, "/spec/revision");
-        let created =
-            revision.metadata.creation_timestamp.as_ref().map(|t| t.0.to_string()).unwrap_or_default();
+    let active = plugin.status.active_revision.unwrap_or(0).cast_signed();
+    let row = |revision @ PluginRevision { spec, status, .. }: &PluginRevision| {
+        let created = revision.creation_timestamp().map(|time| time.to_string()).unwrap_or_default();
         [
-            number.to_string(),
-            if number == active { "*".to_owned() } else { String::new() },
-            field(revision, "/status/stage"),
-            field(revision, "/spec/digest"),
+            spec.revision.to_string(),
+            if spec.revision == active { "*".to_owned() } else { String::new() },
+            status.stage.as_ref().map(ToString::to_string).unwrap_or_default(),
+            spec.digest.clone(),
             show::age(&created),
-            field(revision, "/status/message"),
+            status.message.clone(),
         ]
     };
 
-    let revisions = cluster::revisions(session, name).await?;
+    let (revisions, objects): (Vec<_>, Vec<_>) = cluster::revisions(session, name).await?.into_iter().unzip();
     let rows: Vec<[String; 6]> = revisions.iter().map(row).collect();
-    output.print(&list::document(revisions, "PluginRevision"), || {
+    output.print(&list::document(&objects), || {
         show::table(["REVISION", "ACTIVE", "STAGE", "DIGEST", "AGE", "MESSAGE"], &rows)
     })?;
     Ok(Verdict::Success)

@@ -4,7 +4,7 @@ use super::connection::{Terminal, connect};
 use super::list::without_module;
 use super::{ShowArgs, Verdict, revisions, show};
 use anyhow::Result;
-use orlop_plugin_admin::api::skip_if_forbidden;
+use orlop_plugin_admin::skip_if_forbidden;
 use orlop_plugin_admin::status::{self, Summary};
 use serde_json::json;
 use std::io::Write;
@@ -12,10 +12,10 @@ use std::io::Write;
 /// The result is negative if the plugin is not working as its object specifies.
 pub(super) async fn status(ShowArgs { plugin: args, output }: ShowArgs) -> Result<Verdict> {
     let session = connect(&args.connection).await?;
-    let Summary { plugin, is_healthy, lines } = status::summarize(&session, &args.name).await?;
+    let Summary { plugin, object, is_healthy, lines } = status::summarize(&session, &args.name).await?;
 
     let summary = Vec::from_iter(lines.iter().map(|(label, text)| json!({"label": label, "text": text})));
-    let report = json!({"healthy": is_healthy, "summary": summary, "plugin": without_module(plugin.clone(), "Plugin")});
+    let report = json!({"healthy": is_healthy, "summary": summary, "plugin": without_module(&object)});
     output.print(&report, || {
         let mut out = std::io::stdout();
         for (label, text) in &lines {

@@ -6,7 +6,7 @@ use crate::terminal::printable;
 use anyhow::{Result, bail};
 use futures::StreamExt;
 use orlop_plugin_admin::Session;
-use orlop_plugin_admin::api::skip_if_forbidden;
+use orlop_plugin_admin::skip_if_forbidden;
 use orlop_plugin_admin::streams::{self, RecordOptions, Recorded};
 use std::io::Write;
 use std::pin::pin;

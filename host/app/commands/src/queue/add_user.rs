@@ -69,8 +69,8 @@ impl AddUserArgs {
 }
 
 pub(super) async fn run(args: &AddUserArgs) -> Result<()> {
-    let api = connect(&args.api.kubeconfigs(Effect::Change).await?).await?;
-    let user = add_user::add(&api, &args.options()).await?;
+    let client = connect(&args.api.kubeconfigs(Effect::Change).await?).await?;
+    let user = add_user::add(&client, &args.options()).await?;
     println!("{user}");
     if let Some(warning) = add_user::home_warning(&user) {
         eprintln!("warning: {warning}");
@@ -81,7 +81,7 @@ pub(super) async fn run(args: &AddUserArgs) -> Result<()> {
 
     let path = args.output.clone().unwrap_or_else(|| format!("{}.kubeconfig", user.name).into());
     let file = path.display();
-    match add_user::write_kubeconfig(&api, &user, args.server.as_deref(), &path).await? {
+    match add_user::write_kubeconfig(&client, &user, args.server.as_deref(), &path).await? {
         Some(IssuedCertificate { id, expiry }) => {
             println!("wrote {file}; its certificate {id} expires on {expiry}")
         }

@@ -33,11 +33,13 @@ pub(crate) struct CancelArgs {
 }
 
 pub(super) async fn run(args: &JobsArgs, change: Change) -> Result<()> {
-    let (api, namespace) = args.scope.connect(Effect::Change).await?;
+    let (client, namespace) = args.scope.connect(Effect::Change).await?;
 
     let mut report = Report::default();
-    control::apply(&api, &namespace, &args.jobs, change, |job, verb, result| report.add(job, verb, result))
-        .await?;
+    control::apply(&client, &namespace, &args.jobs, change, |job, verb, result| {
+        report.add(job, verb, result)
+    })
+    .await?;
     report.finish()
 }
 
@@ -47,15 +49,15 @@ pub(super) async fn run_cancel(args: &CancelArgs) -> Result<()> {
         return run(&args.jobs, Change::Cancel(confirm)).await;
     }
 
-    let (api, namespace) = args.jobs.scope.connect(Effect::Change).await?;
-    let user = api.user_name().await?;
-    let jobs = own_jobs::list(&api, &namespace, &user).await?;
+    let (client, namespace) = args.jobs.scope.connect(Effect::Change).await?;
+    let user = own_jobs::user_name(&client).await?;
+    let jobs = own_jobs::list(&client, &namespace, &user).await?;
     if jobs.is_empty() {
         eprintln!("No unfinished jobs of {} found in namespace {namespace}.", printable(&user));
     }
 
     let mut report = Report::default();
-    control::cancel_all(&api, &jobs, confirm, |job, verb, result| report.add(job, verb, result)).await?;
+    control::cancel_all(&client, &jobs, confirm, |job, verb, result| report.add(job, verb, result)).await?;
     report.finish()
 }
 

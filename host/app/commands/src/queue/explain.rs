@@ -23,9 +23,9 @@ pub(crate) struct ExplainArgs {
 }
 
 pub(super) async fn run(args: &ExplainArgs) -> Result<()> {
-    let (api, namespace) = args.scope.connect(Effect::Read).await?;
+    let (client, namespace) = args.scope.connect(Effect::Read).await?;
     let Explanation { job, task, tasks, tree, directories } =
-        explain::read(&api, &namespace, &args.job).await?;
+        explain::read(&client, &namespace, &args.job).await?;
     let now = Timestamp::now();
     let advice = advise(&job, &tree, now);
 

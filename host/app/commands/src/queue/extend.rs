@@ -21,7 +21,7 @@ pub(crate) struct ExtendArgs {
 }
 
 pub(super) async fn run(args: &ExtendArgs) -> Result<()> {
-    let (api, namespace) = args.scope.connect(Effect::Change).await?;
-    let (job, outcome) = extend::apply(&api, &namespace, &args.job, args.extension).await?;
+    let (client, namespace) = args.scope.connect(Effect::Change).await?;
+    let (job, outcome) = extend::apply(&client, &namespace, &args.job, args.extension).await?;
     terminal::print(&(printable(&format!("queuedjob/{} {outcome}", job.name)) + "\n"))
 }

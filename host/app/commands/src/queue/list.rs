@@ -51,9 +51,9 @@ fn count(text: &str) -> Result<usize> {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<()> {
-    let (api, namespace) = args.scope.connect(Effect::Read).await?;
+    let (client, namespace) = args.scope.connect(Effect::Read).await?;
     if let Some(array) = &args.array {
-        let tasks = list::tasks(&api, &namespace, array).await?;
+        let tasks = list::tasks(&client, &namespace, array).await?;
         let report = serde_json::json!({"tasks": tasks});
         return args.output.print(&report, || terminal::print(&terminal::join(&[task_text::table(&tasks)])));
     }
@@ -65,7 +65,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<()> {
         user: args.user.as_deref(),
         max_finished: limit,
     };
-    let JobList { jobs, active, finished, is_queue_unknown } = list::jobs(&api, options).await?;
+    let JobList { jobs, active, finished, is_queue_unknown } = list::jobs(&client, options).await?;
 
     match args.output.format {
         Format::Json => terminal::print(&terminal::json(&Listing { jobs: &jobs })?),

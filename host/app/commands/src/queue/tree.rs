@@ -6,6 +6,7 @@ use crate::{Effect, Output};
 use anyhow::Result;
 use orlop_batch::unit;
 use orlop_dashboard::queues::{Queue, amounts};
+use orlop_queue_admin::records;
 use orlop_queue_admin::tree::{self, Overview};
 use orlop_responses::queues::{BudgetUse, ClusterCapacity, ResourceCapacity};
 use serde_json::json;
@@ -30,10 +31,10 @@ pub(crate) struct TreeArgs {
 }
 
 pub(super) async fn run(args: &TreeArgs) -> Result<()> {
-    let (api, namespace) = args.scope.connect(Effect::Read).await?;
-    let tree = api.tree().await?;
+    let (client, namespace) = args.scope.connect(Effect::Read).await?;
+    let tree = records::tree(&client).await?;
     let Overview { queues, budgets, capacity } =
-        tree::overview(&api, &tree, args.queue.as_deref(), &namespace, warn).await?;
+        tree::overview(&client, &tree, args.queue.as_deref(), &namespace, warn).await?;
 
     args.output.print(&json!({"queues": queues, "budgets": budgets, "capacity": capacity}), || {
         if queues.is_empty() {

@@ -84,10 +84,10 @@ fn days(text: &str) -> Result<(Date, Date)> {
 pub(super) async fn run(args: &UsageArgs) -> Result<()> {
     let by = Vec::from_iter(args.by.iter().copied().map(Dimension::from));
     let query = Query::new(&by, args.from, args.to)?;
-    let api = connect(&args.api.kubeconfigs(Effect::Read).await?).await?;
+    let client = connect(&args.api.kubeconfigs(Effect::Read).await?).await?;
 
     let filter = Filter { queue: args.queue.as_deref(), user: args.user.as_deref() };
-    let mut report = usage::read(&api, &query, filter).await?;
+    let mut report = usage::read(&client, &query, filter).await?;
     for note in &mut report.notes {
         *note = printable(note);
     }

@@ -9,15 +9,14 @@ mod roles;
 mod tenants;
 
 use anyhow::Result;
-use orlop_apimachinery::Gvr;
 use orlop_apimachinery::local_path::{KEEP_DELETED, PROVISIONER};
 use orlop_backup::STATUS;
-use orlop_client::{ApiClient, HttpsClient, ListOptions, ResourceRef};
+use orlop_client::{Api, HttpsClient};
 use orlop_machines::query::nodes;
 use orlop_machines::version::Version;
-
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static CLASSES: Gvr = Gvr::new("storage.k8s.io", "v1", "storageclasses");
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::prelude::*;
+use orlop_types::storage::v1::StorageClass;
 
 /// Whether a node still runs the previous release.
 pub(crate) async fn is_before_upgrade(client: &HttpsClient) -> Result<bool> {
@@ -31,15 +30,15 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         return Ok(Vec::new());
     }
 
-    let mut warnings = match client.get(ResourceRef::new(&CONFIG_MAPS, STATUS.0, STATUS.1)).await {
-        Ok(status) => of_schedule(client, status.value_at("data.name").as_str()).await?,
-        Err(error) if error.is_not_found() => Vec::new(),
-        Err(error) => return Err(error.into()),
+    let mut warnings = match Api::<ConfigMap>::namespaced(client, STATUS.0).get_opt(STATUS.1).await? {
+        Some(status) => {
+            of_schedule(client, status.data.unwrap_or_default().remove("name").as_deref()).await?
+        }
+        None => Vec::new(),
     };
 
-    for class in client.list(&CLASSES, &ListOptions::default()).await?.items {
-        let deletes =
-            class.value_at("provisioner") == PROVISIONER && class.value_at("reclaimPolicy") == "Delete";
+    for class in Api::<StorageClass>::all(client).list().await? {
+        let deletes = class.provisioner == PROVISIONER && class.reclaim_policy.as_deref() == Some("Delete");
         if deletes && class.annotation(KEEP_DELETED).is_none() {
             warnings.push(format!(
                 "storageclass {0}: nodes will keep its deleted volumes for seven days, while they have space.\n  To erase \

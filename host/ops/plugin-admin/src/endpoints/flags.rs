@@ -1,7 +1,9 @@
 //! Parses `--endpoint` and `--registry`, and merges them into a spec. Errors never repeat a URL, which may be secret.
 
+use crate::draft::DraftSpec;
 use anyhow::{Context, Result, bail};
 use orlop_gateway::{Endpoint, SideEffectClass};
+use orlop_plugin_api::Unchecked;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -52,8 +54,8 @@ impl EndpointFlags {
 }
 
 impl Change {
-    pub(crate) fn apply(&self, spec: &mut Value) {
-        let mut all = spec["endpoints"].as_array().cloned().unwrap_or_default();
+    pub(crate) fn apply(&self, spec: &mut DraftSpec) {
+        let mut all = spec.endpoints();
         match self {
             Self::Keep => return,
             Self::Replace(endpoints) => all = endpoints.iter().map(|endpoint| json!(endpoint)).collect(),
@@ -71,7 +73,7 @@ impl Change {
                 }
             }
         }
-        spec["endpoints"] = all.into();
+        spec.endpoints = Some(Unchecked::Valid(all));
     }
 }
 
@@ -147,7 +149,7 @@ mod tests {
 
     #[test]
     fn named_endpoints_are_merged_and_those_of_a_cloud_are_replaced() {
-        let mut spec = json!({});
+        let mut spec = DraftSpec::default();
         for flags in [
             json!({ "endpoints": ["dns=https://a.example,secret=old"], "registries": ["docker.io/team"] }),
             json!({ "endpoints": ["dns=https://b.example,side-effects=none,concurrency=2"] }),
@@ -165,10 +167,13 @@ mod tests {
                 "docker-images-prod.6aa30f8b08e16409b46e0173d6de2f56.r2.cloudflarestorage.com",
             ],
         });
-        assert_eq!(spec["endpoints"], json!([dns, hub]));
+        assert_eq!(spec.to_value()["endpoints"], json!([dns, hub]));
 
         change(json!({ "endpoints": ["https://a.example/v=1,secret=key"] })).unwrap().apply(&mut spec);
-        assert_eq!(spec["endpoints"], json!([{ "url": "https://a.example/v=1", "secretName": "key" }]));
+        assert_eq!(
+            spec.to_value()["endpoints"],
+            json!([{ "url": "https://a.example/v=1", "secretName": "key" }])
+        );
     }
 
     #[test]

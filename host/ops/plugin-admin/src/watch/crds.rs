@@ -1,32 +1,26 @@
 //! Applies the CustomResourceDefinitions in a project's `crd.yaml`.
 
-use crate::api::{FIELD_MANAGER, items, until};
+use crate::session::FIELD_MANAGER;
+use crate::waiting::until;
 use anyhow::{Context, Result, ensure};
-use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
+use orlop_client::{Api, HttpsClient, WriteOptions};
+use orlop_types::definition::Definition;
 use serde_json::Value;
 use std::time::Duration;
 
-const KIND: &str = "CustomResourceDefinition";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates or updates the definitions, and waits until the API serves them.
-pub(super) async fn apply(client: kube::Client, definitions: &[Value]) -> Result<()> {
-    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("apiextensions.k8s.io", "v1", KIND));
-    let api = Api::<DynamicObject>::all_with(client, &resource);
-    let parameters = PatchParams::apply(FIELD_MANAGER).force().validation_strict();
+pub(super) async fn apply(client: &HttpsClient, definitions: &[Value]) -> Result<()> {
+    let strict = WriteOptions { strict: true, ..WriteOptions::default() };
+    let api = Api::<Definition>::all(client).with_options(&strict).with_field_manager(FIELD_MANAGER);
 
     for definition in definitions {
         let name = definition["metadata"]["name"].as_str().context("metadata.name is missing")?;
-        api.patch(name, &parameters, &Patch::Apply(definition)).await?;
+        api.apply(name, definition).await?;
 
-        let established = until(&api, name, TIMEOUT, is_established).await?;
+        let established = until(api, name, TIMEOUT, Definition::is_established).await?;
         ensure!(established.is_some(), "{name} is not established; see `kubectl describe crd {name}`");
     }
     Ok(())
-}
-
-fn is_established(definition: &DynamicObject) -> bool {
-    items(definition, "/status/conditions")
-        .iter()
-        .any(|c| c["type"] == "Established" && c["status"] == "True")
 }

@@ -7,20 +7,20 @@
 use super::build::Module;
 use super::crds;
 use super::output::Output;
-use crate::api::{condition, field, items, number};
 use crate::endpoints::{self, Change};
 use crate::profiles::{self, DEFAULT_PROFILE};
 use crate::spec::{ApplySettings, DEV_PROJECT, ModuleLocation, ResolvedSource, config_file};
-use crate::{Environment, Session, Verdict, cluster, delete, replacement, stranded, upload};
+use crate::{Environment, Session, Verdict, cluster, delete, lookup, replacement, stranded, upload};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
+use orlop_plugin_api::{ConditionType, Plugin, PluginState, StoredSource};
 use orlop_plugin_set::access;
-use orlop_plugin_set::object::{CONFIG_ACCEPTED, FinalizerPolicy};
-use orlop_plugin_set::trial::INPUTS_HANDLED;
+use orlop_plugin_set::object::FinalizerPolicy;
 use orlop_plugin_tools::project::{CONFIG_FILE, CRD_FILE, read_crds};
 use orlop_scheduler::profile_spec;
-use serde_json::Value;
+use orlop_types::prelude::*;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -50,17 +50,13 @@ impl Cluster {
         &self.session.environment
     }
 
-    fn client(&self) -> kube::Client {
-        self.session.client.clone()
-    }
-
     fn modules_of(&self, project: &Path) -> PathBuf {
         self.modules.join(project_id(project))
     }
 
-    fn project_of(&self, plugin: &DynamicObject) -> Option<&Path> {
-        let id = plugin.annotations().get(DEV_PROJECT)?;
-        self.projects().find(|project| project_id(project) == *id)
+    fn project_of(&self, plugin: &Plugin) -> Option<&Path> {
+        let id = plugin.annotation(DEV_PROJECT)?;
+        self.projects().find(|project| project_id(project) == id)
     }
 }
 
@@ -130,20 +126,26 @@ impl<'a> Installation<'a> {
     /// update, if the plugin was refused until the user configured it.
     pub(super) async fn refresh(&mut self) -> Result<Verdict> {
         let Some(Followed { name, .. }) = &self.followed else { return Ok(Verdict::Failure) };
-        let Some(mut plugin) = self.cluster.session.plugins.get_opt(name).await? else {
+        let Some(mut plugin) = self.cluster.session.plugins().get_opt(name).await? else {
             self.show(format!("plugin.orlop.dev/{name} was deleted; the next build installs it again")).await;
             return Ok(Verdict::Failure);
         };
 
-        let is_running = match field(&plugin, "/status/state").as_str() {
-            "" | "Loading" => return Ok(Verdict::Failure),
-            "Active" | "Degraded" | "Waiting" | "Shadow" | "Canary" => true,
+        let is_running = match plugin.status.state {
+            None | Some(PluginState::Loading) => return Ok(Verdict::Failure),
+            Some(
+                PluginState::Active
+                | PluginState::Degraded
+                | PluginState::Waiting
+                | PluginState::Shadow
+                | PluginState::Canary,
+            ) => true,
             _ => false,
         };
-        if is_running && !self.was_enabled && field(&plugin, "/status/kind") == "scheduler" {
+        if is_running && !self.was_enabled && plugin.status.kind == "scheduler" {
             self.was_enabled = true;
             self.enable(&plugin).await?;
-            plugin = self.cluster.session.plugins.get(name).await?;
+            plugin = self.cluster.session.plugins().get(name).await?;
         }
 
         self.show(describe(&plugin)).await;
@@ -162,8 +164,8 @@ impl<'a> Installation<'a> {
         }
     }
 
-    async fn enable(&self, plugin: &DynamicObject) -> Result<()> {
-        if !items(plugin, "/status/profiles").is_empty() {
+    async fn enable(&self, plugin: &Plugin) -> Result<()> {
+        if plugin.status.profiles.as_ref().is_some_and(|profiles| !profiles.is_empty()) {
             return Ok(());
         }
 
@@ -173,7 +175,7 @@ impl<'a> Installation<'a> {
             profiles::edit_and_wait(&self.cluster.session, plugin, DEFAULT_PROFILE, true, &edit).await;
 
         let advice =
-            format!("cannot enable the plugin; try again with `orlop plugin enable {}`", plugin.name_any());
+            format!("cannot enable the plugin; try again with `orlop plugin enable {}`", plugin.name());
         ensure!(matches!(result.context(advice.clone())?, Verdict::Success), advice);
         self.output.print(&format!("enabled in {DEFAULT_PROFILE}")).await;
         Ok(())
@@ -181,7 +183,7 @@ impl<'a> Installation<'a> {
 
     async fn apply_crds(&mut self, crds: &[Value]) -> Result<()> {
         if !crds.is_empty() && crds != self.crds {
-            crds::apply(self.cluster.client(), crds)
+            crds::apply(&self.cluster.session.client, crds)
                 .await
                 .with_context(|| format!("cannot apply {CRD_FILE}"))?;
             self.output.print(&format!("applied {CRD_FILE}")).await;
@@ -212,8 +214,8 @@ impl<'a> Installation<'a> {
         let new_config = config.clone().filter(|_| config != self.config);
 
         // Writing the same module again would undo the user's rollback.
-        let is_installed =
-            existing.as_ref().is_some_and(|plugin| plugin.data["spec"]["source"] == source.source);
+        let stored = StoredSource::deserialize(json!(source.source))?;
+        let is_installed = existing.as_ref().is_some_and(|plugin| plugin.spec.source == stored);
         if is_installed && new_config.is_none() && endpoints == self.endpoints && self.followed.is_some() {
             self.output.print("the module is unchanged").await;
             return Ok(());
@@ -224,7 +226,7 @@ impl<'a> Installation<'a> {
         } else {
             store_module(file.clone(), wasm).await.with_context(|| format!("cannot write {path}"))?;
         }
-        let manifest = crate::kinds::resolve(&session.api_client, &inspection.manifest).await?;
+        let manifest = crate::kinds::resolve(&session.client, &inspection.manifest).await?;
         let settings = ApplySettings {
             config: new_config,
             endpoints: if endpoints == self.endpoints { Change::Keep } else { endpoints.clone() },
@@ -243,42 +245,34 @@ impl<'a> Installation<'a> {
 
         // The user may change the object again before this module is active.
         let digest = inspection.digest.to_string();
-        let is_expected = |plugin: &DynamicObject| {
-            field(plugin, "/status/activeDigest") == digest
-                || number(plugin, "/status/observedGeneration") > generation
+        let is_expected = |plugin: &Plugin| {
+            plugin.status.active_digest == digest || plugin.status.observed_generation > generation
         };
         cluster::settle(session, &name, generation, Duration::ZERO, is_expected).await.map(drop)
     }
 
     /// Uploads the chunks of a program, except those that the cluster keeps for the existing object.
-    async fn upload(&self, program: &ResolvedSource, existing: Option<&DynamicObject>) -> Result<()> {
-        let is_new = |field: &str| {
-            existing.is_none_or(|it| {
-                it.data["spec"]["source"]["program"][field] != program.source["program"][field]
-            })
-        };
+    async fn upload(&self, program: &ResolvedSource, existing: Option<&Plugin>) -> Result<()> {
+        let both = existing
+            .and_then(|plugin| plugin.spec.source.program.as_ref())
+            .zip(program.source.program.as_ref());
 
-        if is_new("interpreter") {
-            upload::interpreter(&self.cluster.client(), program).await?;
+        if both.is_none_or(|(old, new)| old.interpreter != new.interpreter) {
+            upload::interpreter(&self.cluster.session.client, program).await?;
         }
-        if is_new("dependencies") {
-            upload::upload(self.cluster.client(), &program.chunks).await?;
+        if both.is_none_or(|(old, new)| old.dependencies != new.dependencies) {
+            upload::upload(&self.cluster.session.client, &program.chunks).await?;
         }
         Ok(())
     }
 
     /// Checks that no other project has a plugin of this name, and deletes this project's plugin if it has another
     /// name or kind. Returns the project's remaining plugin.
-    async fn claim(&mut self, name: &str, manifest: &Manifest) -> Result<Option<DynamicObject>> {
+    async fn claim(&mut self, name: &str, manifest: &Manifest) -> Result<Option<Plugin>> {
         let cluster = self.cluster;
-        let all = cluster
-            .session
-            .plugins
-            .list(&ListParams::default())
-            .await
-            .context("cannot list the cluster's plugins")?;
+        let all = lookup::all(&cluster.session).await?;
 
-        let mut existing = all.iter().find(|plugin| plugin.name_any() == name).cloned();
+        let mut existing = all.iter().find(|plugin| plugin.name() == name).cloned();
         if let Some(owner) = existing.as_ref().and_then(|plugin| cluster.project_of(plugin))
             && owner != self.project
         {
@@ -290,7 +284,7 @@ impl<'a> Installation<'a> {
 
         for plugin in all {
             if cluster.project_of(&plugin) == Some(self.project) && !is_same_plugin(&plugin, name, manifest) {
-                existing.take_if(|_| plugin.name_any() == name);
+                existing.take_if(|_| plugin.name() == name);
                 for change in delete::remove(&cluster.session, plugin).await? {
                     self.output.print(&change).await;
                 }
@@ -314,11 +308,11 @@ impl<'a> Installation<'a> {
     }
 }
 
-fn is_same_plugin(plugin: &DynamicObject, name: &str, manifest: &Manifest) -> bool {
-    let manifest_name = field(plugin, "/status/plugin");
-    plugin.name_any() == name
-        && field(plugin, "/spec/kind") == manifest.kind.as_str()
-        && (manifest_name.is_empty() || manifest_name == manifest.name)
+fn is_same_plugin(plugin: &Plugin, name: &str, manifest: &Manifest) -> bool {
+    let manifest_name = &plugin.status.plugin;
+    plugin.name() == name
+        && plugin.spec.kind == manifest.kind.as_str()
+        && (manifest_name.is_empty() || *manifest_name == manifest.name)
 }
 
 fn read_config(project: &Path) -> Result<Option<Value>> {
@@ -349,25 +343,27 @@ fn remove_other_modules(current: &Path) {
 }
 
 /// Summarizes a plugin's status in one line.
-fn describe(plugin: &DynamicObject) -> String {
-    let state = field(plugin, "/status/state");
-    let mut line = format!("plugin.orlop.dev/{} is {state}", plugin.name_any());
+fn describe(plugin: &Plugin) -> String {
+    let state = cluster::state_name(plugin);
+    let mut line = format!("plugin.orlop.dev/{} is {state}", plugin.name());
 
-    match number(plugin, "/status/activeRevision") {
-        0 => {}
-        revision if state == "Active" => line += &format!(" (revision {revision})"),
-        revision => line += &format!(" (revision {revision} is in use)"),
+    match plugin.status.active_revision {
+        None | Some(0) => {}
+        Some(revision) if plugin.status.is(&PluginState::Active) => {
+            line += &format!(" (revision {revision})")
+        }
+        Some(revision) => line += &format!(" (revision {revision} is in use)"),
     }
 
-    let message = field(plugin, "/status/message");
-    if !message.eq_ignore_ascii_case(&state) {
+    let message = &plugin.status.message;
+    if !message.eq_ignore_ascii_case(state) {
         line += &format!(": {message}");
     }
-    if condition(plugin, CONFIG_ACCEPTED).is_some() {
+    if plugin.status.find(&ConditionType::ConfigAccepted).is_some() {
         line += &format!("; the project's {CONFIG_FILE} sets the configuration");
     }
-    let failures = condition(plugin, INPUTS_HANDLED).and_then(|condition| condition["message"].as_str());
-    if let Some(failures) = failures.filter(|_| state != "Refused") {
+    let failures = plugin.status.find(&ConditionType::InputsHandled).map(|condition| &condition.message);
+    if let Some(failures) = failures.filter(|_| !plugin.status.is(&PluginState::Refused)) {
         line += &format!("; {failures}");
     }
     if let Some(finalizers) = stranded::describe(plugin) {

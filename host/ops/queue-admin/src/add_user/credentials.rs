@@ -1,26 +1,26 @@
 //! Gets a user's client certificate through a CertificateSigningRequest, and writes the kubeconfig.
 
-use super::objects::{self, NAMESPACES};
+use super::objects;
 use super::user::User;
-use crate::Api;
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ListOptions, ResourceRef};
+use kube::config::Kubeconfig;
+use orlop_client::{Api, ApiClient, Patch};
 use orlop_keys::CERTIFICATE_ANNOTATION_PREFIX;
 use orlop_pki::{Pair, Signer};
+use orlop_types::certificates::v1::CertificateSigningRequest;
+use orlop_types::core::v1::{ConfigMap, Namespace};
+use orlop_types::prelude::*;
+use orlop_types::rbac::v1::ClusterRoleBinding;
+use orlop_types::resources::CERTIFICATE_SIGNING_REQUESTS;
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
-
-static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static CLUSTER_ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings");
+use std::time::Duration;
 
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The client certificate in a new kubeconfig.
 #[derive(Debug)]
@@ -30,13 +30,20 @@ pub struct IssuedCertificate {
     pub expiry: String,
 }
 
+/// The cluster entry of a new kubeconfig.
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+struct Cluster {
+    server: String,
+    certificate_authority_data: Option<String>,
+}
+
 /// A certificate would also give its holder the permissions of an administrator who has the same name.
 pub(super) async fn check_name_is_unused(client: &dyn ApiClient, name: &str) -> Result<()> {
-    let bindings = client.list(&CLUSTER_ROLE_BINDINGS, &ListOptions::default()).await;
-    for binding in bindings.context("cannot list ClusterRoleBindings")?.items {
-        let subjects = binding.value_at("subjects");
+    let bindings = Api::<ClusterRoleBinding>::all(client).list().await;
+    for binding in bindings.context("cannot list ClusterRoleBindings")? {
         ensure!(
-            !subjects.as_array().into_iter().flatten().any(|it| it["kind"] == "User" && it["name"] == name),
+            !binding.subjects.iter().flatten().any(|subject| subject.kind == "User" && subject.name == name),
             "the ClusterRoleBinding {} already names a user {name}; if that is the same person, use --subject {name}",
             binding.name()
         );
@@ -46,12 +53,11 @@ pub(super) async fn check_name_is_unused(client: &dyn ApiClient, name: &str) -> 
 
 /// Writes a kubeconfig with a new certificate. Returns `None`, and changes nothing, if the file exists.
 pub async fn write_kubeconfig(
-    api: &Api,
+    client: &dyn ApiClient,
     user: &User,
     server: Option<&str>,
     file: &Path,
 ) -> Result<Option<IssuedCertificate>> {
-    let client = &api.0;
     if file.is_file() {
         return Ok(None);
     }
@@ -69,7 +75,7 @@ pub async fn write_kubeconfig(
     let mut cluster =
         read_cluster(client).await.context("cannot read the ConfigMap kube-public/cluster-info")?;
     if let Some(server) = server {
-        cluster["server"] = json!(server);
+        server.clone_into(&mut cluster.server);
     }
 
     // The ID is recorded before the key reaches the disk, so that every usable certificate ends with the Namespace.
@@ -78,7 +84,7 @@ pub async fn write_kubeconfig(
         orlop_pki::describe(&pair.certificate).context("the signer returned an invalid certificate")?;
     let expiry = jiff::Timestamp::from_second(certificate.until)?.strftime("%F").to_string();
     let record = json!({"metadata": {"annotations": {format!("{CERTIFICATE_ANNOTATION_PREFIX}{}", certificate.id): expiry}}});
-    objects::merge(client, ResourceRef::new(&NAMESPACES, "", &user.namespace), &record).await?;
+    objects::update(Api::<Namespace>::all(client), &user.namespace, Patch::merge(record)).await?;
 
     let kubeconfig = orlop_yaml::to_string(&kubeconfig(&cluster, user, &pair));
     staged.write_all(kubeconfig.as_bytes()).with_context(cannot_write)?;
@@ -87,24 +93,24 @@ pub async fn write_kubeconfig(
 }
 
 /// Returns the advertised address and the CA. The administrator's own kubeconfig may have a loopback address.
-async fn read_cluster(client: &dyn ApiClient) -> Result<Value> {
-    let info = client.get(ResourceRef::new(&CONFIG_MAPS, "kube-public", "cluster-info")).await?;
-    let public: Value =
-        orlop_yaml::from_str(info.value_at("data.kubeconfig").as_str().context("no kubeconfig")?)?;
-    let cluster = &public["clusters"][0]["cluster"];
+async fn read_cluster(client: &dyn ApiClient) -> Result<Cluster> {
+    let info = Api::<ConfigMap>::namespaced(client, "kube-public").get("cluster-info").await?;
+    let mut data = info.data.unwrap_or_default();
+    let public = Kubeconfig::from_yaml(&data.remove("kubeconfig").context("no kubeconfig")?)?;
+    let cluster = public.clusters.into_iter().next().and_then(|entry| entry.cluster).unwrap_or_default();
 
-    let advertised = cluster["server"].as_str().and_then(|url| url.strip_prefix("https://"));
+    let advertised = cluster.server.as_ref().and_then(|url| url.strip_prefix("https://"));
     let mut address: SocketAddr = advertised.context("no server")?.parse()?;
-    if let Some(virtual_ip) = info.value_at("data.virtual-ip").as_str() {
+    if let Some(virtual_ip) = data.get("virtual-ip") {
         address.set_ip(virtual_ip.parse()?);
     }
-    Ok(json!({
-        "server": format!("https://{address}"),
-        "certificate-authority-data": cluster["certificate-authority-data"],
-    }))
+    Ok(Cluster {
+        server: format!("https://{address}"),
+        certificate_authority_data: cluster.certificate_authority_data,
+    })
 }
 
-fn kubeconfig(cluster: &Value, user: &User, pair: &Pair) -> Value {
+fn kubeconfig(cluster: &Cluster, user: &User, pair: &Pair) -> Value {
     let context = format!("{}@orlop", user.name);
     json!({
         "apiVersion": "v1", "kind": "Config",
@@ -124,7 +130,7 @@ async fn request_certificate(client: &dyn ApiClient, user: &User) -> Result<Pair
     params.distinguished_name.push(rcgen::DnType::CommonName, user.name.as_str());
 
     let request = json!({
-        "apiVersion": REQUESTS.api_version(), "kind": "CertificateSigningRequest",
+        "apiVersion": CERTIFICATE_SIGNING_REQUESTS.api_version(), "kind": "CertificateSigningRequest",
         "metadata": {"generateName": format!("user-{}-", user.namespace)},
         "spec": {
             "request": BASE64_STANDARD.encode(params.serialize_request(&key)?.pem()?),
@@ -132,26 +138,17 @@ async fn request_certificate(client: &dyn ApiClient, user: &User) -> Result<Pair
             "usages": ["digital signature", "client auth"],
         },
     });
-    let request = objects::create(client, ResourceRef::new(&REQUESTS, "", ""), &request).await?;
+    let requests = Api::<CertificateSigningRequest>::all(client);
+    let request = objects::create(requests, "", &request).await?;
+    let name = request.name();
 
-    let at = ResourceRef::new(&REQUESTS, "", request.name());
     let approval =
         json!({"status": {"conditions": [{"type": "Approved", "status": "True", "reason": "AddUser"}]}});
-    objects::merge(client, at.subresource("approval"), &approval).await?;
+    objects::update(requests.subresource("approval"), name, Patch::merge(approval)).await?;
 
-    let deadline = Instant::now() + SIGNING_TIMEOUT;
-    loop {
-        let request = client.get(at).await.context("cannot read the CertificateSigningRequest")?;
-        if let Some(encoded) = request.value_at("status.certificate").as_str() {
-            let certificate = String::from_utf8(BASE64_STANDARD.decode(encoded)?)?;
-            return Ok(Pair { certificate, key: key.serialize_pem() });
-        }
-
-        ensure!(
-            Instant::now() < deadline,
-            "no certificate was issued; see `kubectl describe csr {}`",
-            at.name
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let issued = requests.wait_until(name, SIGNING_TIMEOUT, |request| request?.status?.certificate).await;
+    let certificate = issued
+        .context("cannot read the CertificateSigningRequest")?
+        .with_context(|| format!("no certificate was issued; see `kubectl describe csr {name}`"))?;
+    Ok(Pair { certificate: String::from_utf8(certificate.0)?, key: key.serialize_pem() })
 }

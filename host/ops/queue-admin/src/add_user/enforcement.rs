@@ -3,15 +3,15 @@
 use super::objects;
 use super::user::User;
 use anyhow::{Result, bail, ensure};
-use orlop_apimachinery::Gvr;
 use orlop_apimachinery::node_network::CONTROL_PLANE;
-use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, WriteOptions};
+use orlop_plugin_api::{ConditionType, Plugin, PluginState, labels};
+use orlop_types::ConditionStatus;
+use orlop_types::core::v1::Pod;
+use orlop_types::resources::PLUGINS;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-
-static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
 
 const PLUGIN: &str = "user-identity";
 /// For the first user, the masters have to compile the plugin.
@@ -27,10 +27,10 @@ pub(super) async fn enable(client: &dyn ApiClient) -> Result<()> {
 
     let plugin = json!({
         "apiVersion": PLUGINS.api_version(), "kind": "Plugin",
-        "metadata": {"name": PLUGIN, "labels": {"orlop.dev/builtin": "true"}},
+        "metadata": {"name": PLUGIN, "labels": {labels::BUILTIN: "true"}},
         "spec": {"source": {"builtin": PLUGIN}},
     });
-    objects::get_or_create(client, ResourceRef::new(&PLUGINS, "", PLUGIN), &plugin).await.map(drop)
+    objects::get_or_create(Api::<Plugin>::all(client), PLUGIN, &plugin).await.map(drop)
 }
 
 /// Waits until the plugin rejects a dry run of a pod with another UID.
@@ -44,11 +44,11 @@ pub(super) async fn verify(client: &dyn ApiClient, user: &User) -> Result<()> {
         "spec": {"securityContext": {"runAsUser": other_uid}, "containers": [{"name": "main", "image": "none"}]},
     });
 
-    let at = ResourceRef::new(&PODS, &user.namespace, "");
     let dry_run = WriteOptions { dry_run: true, ..WriteOptions::default() };
+    let pods = Api::<Pod>::namespaced(client, &user.namespace).with_options(&dry_run);
     let deadline = Instant::now() + LOAD_TIMEOUT;
     loop {
-        let outcome = match client.create(at, pod.to_string().into(), &dry_run).await {
+        let outcome = match pods.create(&pod).await {
             Ok(_) => "a pod with another UID was admitted".to_owned(),
             Err(error) => error.to_string(),
         };
@@ -67,22 +67,23 @@ pub(super) async fn verify(client: &dyn ApiClient, user: &User) -> Result<()> {
 
 /// Whether the status has an active revision, which binds all masters. Fails if requests can bypass the plugin.
 async fn is_active(client: &dyn ApiClient) -> Result<bool> {
-    let status = client.get(ResourceRef::new(&PLUGINS, "", PLUGIN)).await?.value_at("status");
+    let status = Api::<Plugin>::all(client).get(PLUGIN).await?.status;
     ensure!(
-        status["state"] != "Disabled",
+        !status.is(&PluginState::Disabled),
         "no permissions were granted, because the plugin {PLUGIN} is disabled"
     );
     ensure!(
-        status["state"] != "Refused",
+        !status.is(&PluginState::Refused),
         "no permissions were granted, because the plugin {PLUGIN} cannot be loaded: {}\nif the cluster is too old to \
          have it, run `kubectl delete plugin {PLUGIN}`, and then upgrade",
-        status["message"].as_str().unwrap_or_default()
+        status.message
     );
 
-    let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    if let Some(weakened) = conditions.find(|it| it["type"] == "Enforcing" && it["status"] == "False") {
-        let reason = weakened["message"].as_str().unwrap_or_default();
+    if let Some(weakened) =
+        status.find(&ConditionType::Enforcing).filter(|it| it.status == ConditionStatus::False)
+    {
+        let reason = &weakened.message;
         bail!("no permissions were granted, because the plugin {PLUGIN} is not enforced: {reason}");
     }
-    Ok(status["admission"].is_object())
+    Ok(status.admission.is_some_and(|admission| admission.is_object()))
 }

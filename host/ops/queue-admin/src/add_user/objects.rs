@@ -2,23 +2,23 @@
 
 use super::user::User;
 use anyhow::{Context, Result};
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Object;
 use orlop_batch::QUEUE_LABEL;
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, Patch};
+use orlop_types::core::v1::{LimitRange, Namespace};
+use orlop_types::rbac::v1::RoleBinding;
+use orlop_types::resources::ROLE_BINDINGS;
+use orlop_types::{Decode, Kind};
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-pub(super) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-static LIMIT_RANGES: Gvr = Gvr::new("", "v1", "limitranges");
-static ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
 
 /// The name of the LimitRange and of the RoleBinding.
 const NAME: &str = "orlop-user";
 
 /// Fails if somebody else has created or replaced the Namespace since it was read.
 pub(super) async fn write_namespace(client: &dyn ApiClient, user: &User) -> Result<Arc<Object>> {
-    let at = ResourceRef::new(&NAMESPACES, "", &user.namespace);
-    let mut metadata = json!({
+    let namespaces = Api::<Namespace>::all(client);
+    let metadata = json!({
         "name": user.namespace,
         "annotations": user.annotations(),
         "labels": {
@@ -30,11 +30,15 @@ pub(super) async fn write_namespace(client: &dyn ApiClient, user: &User) -> Resu
     });
 
     let Some(existing) = &user.existing else {
-        return create(client, at, &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}))
-            .await;
+        return create(
+            namespaces,
+            &user.namespace,
+            &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}),
+        )
+        .await;
     };
-    metadata["resourceVersion"] = existing.value_at("metadata.resourceVersion");
-    merge(client, at, &json!({"metadata": metadata})).await
+    let patch = Patch::merge(json!({"metadata": metadata})).if_unchanged(existing.meta().resource_version);
+    update(namespaces, &user.namespace, patch).await
 }
 
 /// The memory limit keeps a job from exhausting its node. The minimum keeps a pod from avoiding the queue's accounting with requests of zero.
@@ -49,7 +53,7 @@ pub(super) async fn create_default_requests(client: &dyn ApiClient, user: &User)
             "min": {"cpu": "10m", "memory": "4Mi"},
         }]},
     });
-    get_or_create(client, ResourceRef::new(&LIMIT_RANGES, &user.namespace, NAME), &range).await.map(drop)
+    get_or_create(Api::<LimitRange>::namespaced(client, &user.namespace), NAME, &range).await.map(drop)
 }
 
 pub(super) async fn grant_edit(client: &dyn ApiClient, user: &User) -> Result<()> {
@@ -61,36 +65,27 @@ pub(super) async fn grant_edit(client: &dyn ApiClient, user: &User) -> Result<()
         "subjects": [{"apiGroup": group, "kind": "User", "name": user.subject.as_ref().unwrap_or(&user.name)}],
     });
 
-    let at = ResourceRef::new(&ROLE_BINDINGS, &user.namespace, NAME);
-    get_or_create(client, at, &binding).await?;
-    merge(client, at, &binding).await.map(drop)
+    let bindings = Api::<RoleBinding>::namespaced(client, &user.namespace);
+    get_or_create(bindings, NAME, &binding).await?;
+    update(bindings, NAME, Patch::merge(binding)).await.map(drop)
 }
 
-pub(super) async fn create(
-    client: &dyn ApiClient,
-    at: ResourceRef<'_>,
-    object: &Value,
-) -> Result<Arc<Object>> {
-    let collection = ResourceRef { name: "", ..at };
-    let created = client.create(collection, object.to_string().into(), &WriteOptions::default()).await;
-    created.with_context(|| format!("cannot create {} {}", at.gvr.resource, at.name))
+/// Creates an object, and names it in the error.
+pub(super) async fn create<K: Kind>(api: Api<'_, K>, name: &str, object: &Value) -> Result<Arc<Object>> {
+    api.create(object).await.with_context(|| format!("cannot create {} {name}", K::RESOURCE.resource))
 }
 
-pub(super) async fn merge(client: &dyn ApiClient, at: ResourceRef<'_>, patch: &Value) -> Result<Arc<Object>> {
-    let patched =
-        client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await;
-    patched.with_context(|| format!("cannot update {} {}", at.gvr.resource, at.name))
+/// Patches an object, and names it in the error.
+pub(super) async fn update<K: Kind>(api: Api<'_, K>, name: &str, patch: Patch) -> Result<Arc<Object>> {
+    api.patch(name, patch).await.with_context(|| format!("cannot update {} {name}", K::RESOURCE.resource))
 }
 
 /// Leaves an existing object as it is, with the administrator's changes.
-pub(super) async fn get_or_create(
-    client: &dyn ApiClient,
-    at: ResourceRef<'_>,
-    object: &Value,
-) -> Result<Arc<Object>> {
-    match create(client, at, object).await {
-        Ok(created) => Ok(created),
+pub(super) async fn get_or_create<K: Kind>(api: Api<'_, K>, name: &str, object: &Value) -> Result<K> {
+    let stored = match create(api, name, object).await {
+        Ok(created) => created,
         // With a full quota, the error for an existing object is not AlreadyExists.
-        Err(error) => client.get(at).await.map_err(|_| error),
-    }
+        Err(error) => api.undecoded().get(name).await.map_err(|_| error)?,
+    };
+    Ok(K::decode(&stored)?)
 }

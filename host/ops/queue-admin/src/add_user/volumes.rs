@@ -1,16 +1,16 @@
 //! Writes the PersistentVolumes and PVCs of a user's home and project directories.
 
-use super::objects::{get_or_create, merge};
+use super::objects::{get_or_create, update};
 use super::user::User;
 use anyhow::{Context, Result, ensure};
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::Object;
+use orlop_client::{Api, ApiClient, Patch};
 use orlop_submit::project_claim;
+use orlop_types::Kind;
+use orlop_types::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use orlop_types::prelude::*;
 use serde_json::json;
 use std::path::Path;
-
-static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
-static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 
 /// The PVC that the plugin UserIdentity mounts.
 const HOME_CLAIM: &str = "orlop-home";
@@ -42,8 +42,8 @@ async fn create(client: &dyn ApiClient, namespace: &Object, claim: &str, path: &
             "capacity": size,
         },
     });
-    let at = ResourceRef::new(&VOLUMES, "", &name);
-    let volume = get_or_create(client, at, &volume).await?;
+    let volumes = Api::<PersistentVolume>::all(client);
+    let volume = get_or_create(volumes, &name, &volume).await?;
 
     let wanted = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
@@ -55,9 +55,10 @@ async fn create(client: &dyn ApiClient, namespace: &Object, claim: &str, path: &
             "resources": {"requests": size},
         },
     });
-    let stored = get_or_create(client, ResourceRef::new(&CLAIMS, namespace.name(), claim), &wanted).await?;
+    let claims = Api::<PersistentVolumeClaim>::namespaced(client, namespace.name());
+    let stored = get_or_create(claims, claim, &wanted).await?;
     ensure!(
-        stored.value_at("spec.volumeName") == name
+        stored.spec().volume_name.as_ref() == Some(&name)
             && !stored.is_being_deleted()
             && !volume.is_being_deleted(),
         "the PVC {}/{claim} is not for {path}, or is being deleted; delete it, the pods that use it and the \
@@ -66,8 +67,9 @@ async fn create(client: &dyn ApiClient, namespace: &Object, claim: &str, path: &
     );
 
     // The user may have deleted an earlier PVC.
-    if volume.value_at("spec.claimRef.uid").as_str().is_some_and(|uid| uid != stored.uid()) {
-        merge(client, at, &json!({"spec": {"claimRef": {"uid": stored.uid()}}})).await?;
+    let bound_to = volume.spec().claim_ref.as_ref().and_then(|claim| claim.uid.as_deref());
+    if bound_to.is_some_and(|uid| uid != stored.uid()) {
+        update(volumes, &name, Patch::merge(json!({"spec": {"claimRef": {"uid": stored.uid()}}}))).await?;
     }
     Ok(())
 }
@@ -79,28 +81,28 @@ pub(super) async fn delete_other_projects(
     namespace: &Object,
 ) -> Result<()> {
     let kept: Vec<String> = user.projects.iter().map(|path| project_claim(Path::new(path))).collect();
-    let volumes =
-        client.list(&VOLUMES, &ListOptions::default()).await.context("cannot list PersistentVolumes")?;
+    let volumes = Api::<PersistentVolume>::all(client);
     let suffix = format!("-{}", namespace.uid());
 
-    for volume in &volumes.items {
+    for volume in volumes.undecoded().list().await.context("cannot list PersistentVolumes")? {
         let claim = volume.name().strip_suffix(&suffix).filter(|claim| claim.starts_with("orlop-project-"));
         let Some(claim) = claim.filter(|claim| !kept.iter().any(|it| it == claim)) else { continue };
 
-        for at in [
-            ResourceRef::new(&CLAIMS, namespace.name(), claim),
-            ResourceRef::new(&VOLUMES, "", volume.name()),
-        ] {
-            let patch = json!({"metadata": {"finalizers": null}}).to_string();
-            let deleting = async {
-                client.delete(at, &DeleteOptions::default()).await?;
-                client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await.map(drop)
-            };
-            match deleting.await {
-                Err(error) if error.is_not_found() => {}
-                result => result.with_context(|| format!("cannot delete {} {}", at.gvr.resource, at.name))?,
-            }
-        }
+        delete_now(Api::<PersistentVolumeClaim>::namespaced(client, namespace.name()), claim).await?;
+        delete_now(volumes, volume.name()).await?;
     }
     Ok(())
+}
+
+/// Deletes an object, and removes its finalizers.
+async fn delete_now<K: Kind>(api: Api<'_, K>, name: &str) -> Result<()> {
+    let failed = || format!("cannot delete {} {name}", K::RESOURCE.resource);
+    if !api.delete(name).await.with_context(failed)? {
+        return Ok(());
+    }
+
+    match api.patch(name, Patch::merge(json!({"metadata": {"finalizers": null}}))).await {
+        Err(error) if !error.is_not_found() => Err(error).with_context(failed),
+        _ => Ok(()),
+    }
 }

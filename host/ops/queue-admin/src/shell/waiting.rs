@@ -1,16 +1,15 @@
 //! Waits for the pod of a shell, and shows why it has not started.
 
-use crate::submitter::{JOBS, PODS, Submitter, condition, is_transient, pods_of};
+use crate::batch_job::JobPod;
+use crate::submitter::Submitter;
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
-use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::text;
-use orlop_batch::{JOB_LABEL, JobPhase, QUEUED_JOBS, QueuedJob, TIME_LIMIT_ANNOTATION};
+use orlop_batch::{JOB_LABEL, JobPhase, QueuedJob, TIME_LIMIT_ANNOTATION};
+use orlop_client::{ApiError, ListOptions};
 use orlop_dashboard::queues::moment;
-use serde_json::Value;
+use orlop_types::core::v1::Event;
+use orlop_types::prelude::*;
 use std::time::Duration;
-
-static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A smaller change of the expected start is not shown.
@@ -56,7 +55,9 @@ pub(super) async fn until_running(submitter: &Submitter, job: &str) -> Result<St
     let mut shown = Progress::default();
     loop {
         let progress = match progress(submitter, job).await {
-            Err(error) if is_transient(&error) => Progress::new(format!("warning: {error:#}")),
+            Err(error) if error.downcast_ref().is_some_and(ApiError::is_transient) => {
+                Progress::new(format!("warning: {error:#}"))
+            }
             progress => progress?,
         };
 
@@ -73,39 +74,39 @@ pub(super) async fn until_running(submitter: &Submitter, job: &str) -> Result<St
 }
 
 async fn progress(submitter: &Submitter, name: &str) -> Result<Progress> {
-    let job = submitter.get(&JOBS, name).await?.with_context(|| {
+    let job = submitter.jobs().get_opt(name).await?.with_context(|| {
         format!("{name} was cancelled or could not start; see `orlop queue explain {name}` and `kubectl get events`")
     })?;
-    if let Some(failed) = condition(&job, "Failed") {
-        bail!("{name} could not start: {}", text(failed, "/message"));
+    if let Some(cause) = job.failure() {
+        bail!("{name} could not start: {cause}");
     }
 
-    let pods = submitter.list(&PODS, &pods_of(name), "").await?;
-    let Some(pod) = pods.iter().find(|pod| pod["metadata"]["deletionTimestamp"].is_null()) else {
-        let events = submitter.list(&EVENTS, "", &format!("involvedObject.name={name},type=Warning")).await?;
-        return Ok(Progress::new(events.first().map_or("", |event| text(event, "/message")).to_owned()));
+    let pods = submitter.pods_of(name, "").await?;
+    let Some(pod) = pods.iter().find(|pod| !pod.is_being_deleted()) else {
+        let warnings = ListOptions::fields(format!("involvedObject.name={name},type=Warning"));
+        let first = submitter.api::<Event>().list_each(&warnings).await?.next().transpose()?;
+        return Ok(Progress::new(first.and_then(|event| event.message).unwrap_or_default()));
     };
 
-    let node = text(pod, "/spec/nodeName");
-    if node.is_empty() {
-        return in_queue(submitter, pod).await;
-    }
-    if text(pod, "/status/phase") != "Running" {
-        let problem = text(pod, "/status/containerStatuses/0/state/waiting/message");
+    let Some(node) = pod.node_name() else { return in_queue(submitter, pod).await };
+    if !pod.is_running() {
+        let problem =
+            pod.state().and_then(|state| state.waiting.as_ref()?.message.as_deref()).unwrap_or_default();
         return Ok(Progress::new(format!("Starting on {node}. {problem}").trim_end().to_owned()));
     }
 
-    let limit = text(&job["metadata"]["annotations"][TIME_LIMIT_ANNOTATION], "");
+    let limit = job.annotation(TIME_LIMIT_ANNOTATION).unwrap_or_default();
     Ok(Progress {
-        running_pod: Some(text(pod, "/metadata/name").to_owned()),
+        running_pod: Some(pod.name().to_owned()),
         ..Progress::new(format!("Running on {node}, with a time limit of {limit}."))
     })
 }
 
-async fn in_queue(submitter: &Submitter, pod: &Value) -> Result<Progress> {
-    let name = pod["metadata"]["labels"][JOB_LABEL].as_str().context("the cluster did not queue the pod")?;
-    let Some(record) = submitter.get(&QUEUED_JOBS, name).await? else { return Ok(Progress::default()) };
-    let QueuedJob { status, .. } = serde_json::from_value(record)?;
+async fn in_queue(submitter: &Submitter, pod: &JobPod) -> Result<Progress> {
+    let name = pod.label(JOB_LABEL).context("the cluster did not queue the pod")?;
+    let Some(QueuedJob { status, .. }) = submitter.api().get_opt(name).await? else {
+        return Ok(Progress::default());
+    };
     if status.phase == JobPhase::Running {
         return Ok(Progress::default());
     }

@@ -1,12 +1,12 @@
 //! Finds the job that an entry of `--dependency` names.
 
 use crate::reference;
-use crate::submitter::{JOBS, Submitter};
+use crate::submitter::Submitter;
 use anyhow::{Context, Result, ensure};
-use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::Object;
 use orlop_batch::JOB_LABEL;
+use orlop_client::ListOptions;
 use orlop_submit::ID_LABEL;
-use serde_json::Value;
 
 /// A job that must finish first.
 pub(super) struct Predecessor {
@@ -17,32 +17,31 @@ pub(super) struct Predecessor {
 }
 
 impl Predecessor {
-    fn of(job: &Value) -> Self {
-        let metadata = &job["metadata"];
-        let name = text(metadata, "/name");
-        let record = metadata["labels"][JOB_LABEL].as_str();
-        let is_deleted = metadata["deletionTimestamp"].is_string();
-
-        Self { job: name.to_owned(), name: record.filter(|_| is_deleted).unwrap_or(name).to_owned() }
+    fn of(job: &Object) -> Self {
+        let record = job.label(JOB_LABEL).filter(|_| job.is_being_deleted());
+        Self { job: job.name().to_owned(), name: record.unwrap_or(job.name()).to_owned() }
     }
 }
 
 /// `reference` is the name of a Job, the job's ID or the name of its QueuedJob.
 pub(super) async fn find(submitter: &Submitter, reference: &str) -> Result<Predecessor> {
-    if let Some(job) = submitter.get(&JOBS, reference).await? {
+    let jobs = submitter.jobs().undecoded();
+    if let Some(job) = jobs.get_opt(reference).await? {
         return Ok(Predecessor::of(&job));
     }
     if reference.parse::<u32>().is_ok()
-        && let [job, ..] = &submitter.list(&JOBS, &format!("{ID_LABEL}={reference}"), "").await?[..]
+        && let [job, ..] =
+            &jobs.list_matching(&ListOptions::labels(format!("{ID_LABEL}={reference}"))).await?[..]
     {
         return Ok(Predecessor::of(job));
     }
 
-    let mut records = reference::resolve(&submitter.api, &submitter.namespace, &[reference.parse()?]).await?;
+    let mut records =
+        reference::resolve(&submitter.client, &submitter.namespace, &[reference.parse()?]).await?;
     let record = records.pop().with_context(|| format!("there is no job {reference}"))?;
     let owner = record.status.owner;
     ensure!(owner.kind == "Job", "{reference} is a {}, but a job can depend only on Jobs", owner.kind);
 
-    let job = submitter.get(&JOBS, &owner.name).await?.filter(|job| job["metadata"]["uid"] == owner.uid);
+    let job = jobs.get_opt(&owner.name).await?.filter(|job| job.uid() == owner.uid);
     Ok(job.map_or(Predecessor { job: owner.name, name: record.name }, |job| Predecessor::of(&job)))
 }

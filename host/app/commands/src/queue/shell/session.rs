@@ -3,12 +3,12 @@
 use anyhow::{Context, Result};
 use futures::SinkExt;
 use futures::channel::mpsc::Sender;
-use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::api::{AttachParams, TerminalSize};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use orlop_queue_admin::Submitter;
 use orlop_submit::{CONTAINER, SHELL_COMMAND};
+use orlop_types::core::v1::Pod;
+use orlop_types::meta::v1::Status;
 use std::future::pending;
 use std::io::{IsTerminal, Read, stdin, stdout};
 use std::process::Stdio;

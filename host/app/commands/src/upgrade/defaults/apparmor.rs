@@ -4,15 +4,12 @@
 //! not show whether a kernel has AppArmor. So every node of 0.4.0 with the embedded runtime is a candidate.
 
 use anyhow::Result;
-use k8s_openapi::api::core::v1::{Container, Pod};
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_client::{Api, HttpsClient, ListOptions};
 use orlop_machines::query::nodes;
 use orlop_machines::version::Version;
+use orlop_types::core::v1::{Container, Node, Pod};
+use orlop_types::prelude::*;
 use std::path::Path;
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// The prefix of the per-container annotation that predates the `appArmorProfile` field.
 const ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -22,18 +19,20 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     old.retain(|node| node.version.is_some_and(|version| version < Version::V0_5));
 
     let mut warnings = Vec::new();
-    for node in client.list(&NODES, &ListOptions::default()).await?.items {
-        let runtime = node.value_at("status.nodeInfo.containerRuntimeVersion");
-        let runtime = runtime.as_str().and_then(|it| it.split("://").next()).unwrap_or_default();
+    for node in Api::<Node>::all(client).list_each(&ListOptions::default()).await? {
+        let node = node?;
+        let info = node.status().node_info.as_ref();
+        let runtime =
+            info.and_then(|info| info.container_runtime_version.split("://").next()).unwrap_or_default();
         if !orlop_container::runc::is_embedded(runtime) || old.iter().all(|it| it.name != node.name()) {
             continue;
         }
 
-        let field_selector = format!("spec.nodeName={}", node.name());
+        let on_node = ListOptions::fields(format!("spec.nodeName={}", node.name()));
         let mut affected = Vec::new();
-        for pod in client.list(&PODS, &ListOptions { field_selector, ..ListOptions::default() }).await?.items
-        {
-            if is_affected(&pod.parse()?) {
+        for pod in Api::<Pod>::all(client).list_each(&on_node).await? {
+            let pod = pod?;
+            if is_affected(&pod) {
                 affected.push(format!("{}/{}", pod.namespace(), pod.name()));
             }
         }
@@ -105,7 +104,7 @@ mod tests {
                 "securityContext": {"appArmorProfile": of_pod.map(|name| json!({"type": name}))},
                 "containers": [{"name": "c", "securityContext": context, "volumeMounts": mounts}],
             }});
-            assert_eq!(is_affected(&serde_json::from_value(pod.clone()).unwrap()), expected, "{pod}");
+            assert_eq!(is_affected(&Pod::from_manifest(&pod).unwrap()), expected, "{pod}");
         }
     }
 }

@@ -2,20 +2,48 @@
 //!
 //! The expressions are searched as text. A field counts as guarded if the same expression or a match condition tests it.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::{list, text};
-use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_apimachinery::json::list;
+use orlop_client::{DynamicApi, HttpsClient};
+use orlop_types::admissionregistration::v1::Variable;
+use orlop_types::nullable;
+use orlop_types::resources::{
+    MUTATING_ADMISSION_POLICIES, MUTATING_WEBHOOK_CONFIGURATIONS, VALIDATING_ADMISSION_POLICIES,
+    VALIDATING_WEBHOOK_CONFIGURATIONS,
+};
+use serde::Deserialize;
 use serde_json::Value;
 
-const GROUP: &str = "admissionregistration.k8s.io";
-
-static KINDS: [(&str, Gvr); 4] = [
-    ("validatingadmissionpolicy", Gvr::new(GROUP, "v1", "validatingadmissionpolicies")),
-    ("mutatingadmissionpolicy", Gvr::new(GROUP, "v1", "mutatingadmissionpolicies")),
-    ("validatingwebhookconfiguration", Gvr::new(GROUP, "v1", "validatingwebhookconfigurations")),
-    ("mutatingwebhookconfiguration", Gvr::new(GROUP, "v1", "mutatingwebhookconfigurations")),
+static KINDS: [(&str, &Gvr); 4] = [
+    ("validatingadmissionpolicy", &VALIDATING_ADMISSION_POLICIES),
+    ("mutatingadmissionpolicy", &MUTATING_ADMISSION_POLICIES),
+    ("validatingwebhookconfiguration", &VALIDATING_WEBHOOK_CONFIGURATIONS),
+    ("mutatingwebhookconfiguration", &MUTATING_WEBHOOK_CONFIGURATIONS),
 ];
+
+/// A view of all four kinds.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Admission {
+    spec: Expressions,
+    #[serde(deserialize_with = "nullable")]
+    webhooks: Vec<Expressions>,
+}
+
+/// A webhook, or the spec of a policy.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Expressions {
+    /// Of a webhook.
+    name: String,
+    #[serde(deserialize_with = "nullable")]
+    variables: Vec<Variable>,
+    match_conditions: Value,
+    /// Searched at any depth.
+    #[serde(flatten)]
+    other: Value,
+}
 
 /// A field of `request` that can be empty. The user's name and groups never are.
 #[derive(Debug, PartialEq)]
@@ -67,20 +95,21 @@ impl Field {
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     for (kind, resource) in &KINDS {
-        for object in client.list(resource, &ListOptions::default()).await?.items {
+        for object in DynamicApi::dynamic(client, resource, "").list().await? {
             let subject = format!("{kind} {}", object.name());
-            warnings.extend(describe(&subject, &object.value_at("spec")));
+            let Admission { spec, webhooks } =
+                object.parse().with_context(|| format!("cannot read {subject}"))?;
+            warnings.extend(describe(&subject, &spec));
 
-            for webhook in list(&object.value_at("webhooks")) {
-                warnings.extend(describe(&format!("{subject}, webhook {}", text(&webhook["name"])), webhook));
+            for webhook in &webhooks {
+                warnings.extend(describe(&format!("{subject}, webhook {}", webhook.name), webhook));
             }
         }
     }
     Ok(warnings)
 }
 
-/// `spec` is a webhook, or the spec of a policy.
-fn describe(subject: &str, spec: &Value) -> Vec<String> {
+fn describe(subject: &str, spec: &Expressions) -> Vec<String> {
     let warning = |Field { parent, name, empty, requests }: &Field| {
         format!(
             "{subject}: it selects {parent}.{name} without has(), which will be an error for requests {requests}. \
@@ -90,15 +119,17 @@ fn describe(subject: &str, spec: &Value) -> Vec<String> {
     unguarded_fields(spec).into_iter().map(warning).collect()
 }
 
-fn unguarded_fields(spec: &Value) -> Vec<&'static Field> {
-    let variables = list(&spec["variables"]);
+fn unguarded_fields(spec: &Expressions) -> Vec<&'static Field> {
+    let expand = |source| expand_aliases(code_of(source), &spec.variables);
     let codes = |part| {
         let mut sources = Vec::new();
         collect_expressions(part, &mut sources);
-        sources.into_iter().map(|source| expand_aliases(code_of(source), variables)).collect::<Vec<_>>()
+        sources.into_iter().map(expand).collect::<Vec<_>>()
     };
-    let conditions = codes(&spec["matchConditions"]);
-    let all = codes(spec);
+
+    let conditions = codes(&spec.match_conditions);
+    let mut all = [conditions.clone(), codes(&spec.other)].concat();
+    all.extend(spec.variables.iter().map(|variable| expand(&variable.expression)));
 
     let is_unguarded = |field: &&Field| {
         !conditions.iter().any(|code| field.is_tested_in(code))
@@ -120,11 +151,11 @@ fn collect_expressions<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
 }
 
 /// Replaces the variables that only name the request or its user.
-fn expand_aliases(mut code: String, variables: &[Value]) -> String {
+fn expand_aliases(mut code: String, variables: &[Variable]) -> String {
     for variable in variables {
-        let target = code_of(text(&variable["expression"]));
+        let target = code_of(&variable.expression);
         if FIELDS.iter().any(|field| field.parent == target) {
-            code = code.replace(&format!("variables.{}.", text(&variable["name"])), &format!("{target}."));
+            code = code.replace(&format!("variables.{}.", variable.name), &format!("{target}."));
         }
     }
     code
@@ -163,7 +194,10 @@ mod tests {
     use serde_json::json;
 
     fn names(spec: &Value) -> Vec<&'static str> {
-        unguarded_fields(spec).into_iter().map(|field| field.name).collect()
+        unguarded_fields(&Expressions::deserialize(spec).unwrap())
+            .into_iter()
+            .map(|field| field.name)
+            .collect()
     }
 
     #[test]
@@ -200,7 +234,9 @@ mod tests {
     #[test]
     fn a_warning_has_the_edit() {
         let webhook = json!({"matchConditions": [{"expression": "request.namespace != 'a'"}]});
-        let [warning] = &describe("webhook w", &webhook)[..] else { panic!() };
+        let [warning] = &describe("webhook w", &Expressions::deserialize(&webhook).unwrap())[..] else {
+            panic!()
+        };
         assert!(warning.starts_with("webhook w: it selects request.namespace without has()"), "{warning}");
         assert!(warning.ends_with("Write `request.?namespace.orValue('')` instead"), "{warning}");
     }

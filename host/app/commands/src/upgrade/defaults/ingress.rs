@@ -2,11 +2,11 @@
 
 use crate::doctor::refused_routes;
 use anyhow::Result;
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_client::{Api, HttpsClient, ListOptions};
+use orlop_types::core::v1::Service;
+use orlop_types::networking::v1::Ingress;
+use orlop_types::prelude::*;
 use std::sync::Arc;
-
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
 
 const SSL_REDIRECT: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
 
@@ -18,7 +18,10 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let mut warnings: Vec<String> =
         closed.map(|it| format!("{}: after the upgrade, {}", it.route, it.message)).collect();
 
-    for (name, _) in survey.redirecting.iter().filter(|(_, ingress)| !has_redirected(ingress)) {
+    for (name, ingress) in &survey.redirecting {
+        if has_redirected(&Ingress::decode(ingress)?) {
+            continue;
+        }
         warnings.push(format!(
             "{name}: HTTP will be redirected to HTTPS, because it asks for a password or is annotated for HTTPS only.\n  \
              If a proxy terminates TLS, list it in orlop.dev/forwarded-headers-from. To keep HTTP, remove that annotation \
@@ -33,7 +36,8 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         ));
     }
 
-    for service in client.list(&SERVICES, &ListOptions::default()).await?.items {
+    for service in Api::<Service>::all(client).list_each(&ListOptions::default()).await? {
+        let service = service?;
         let settings = ignored_settings(&service);
         if !settings.is_empty() {
             warnings.push(format!(
@@ -49,12 +53,13 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
 }
 
 /// Returns the settings of a load balancer that can restrict access, and that the previous release may not enforce.
-fn ignored_settings(service: &Object) -> Vec<String> {
-    if service.value_at("status.loadBalancer.ingress")[0].is_null() {
+fn ignored_settings(service: &Service) -> Vec<String> {
+    let addresses = service.status().load_balancer.as_ref().and_then(|status| status.ingress.as_ref());
+    if addresses.is_none_or(Vec::is_empty) {
         return Vec::new();
     }
 
-    let is_of_cloud = service.meta().finalizers.iter().any(|it| it.starts_with("cloud.orlop.dev/"));
+    let is_of_cloud = service.finalizers().iter().any(|it| it.starts_with("cloud.orlop.dev/"));
     let is_ignored = |key: &str, value: &str| match key.strip_prefix("load-balancer.hetzner.cloud/") {
         Some("type" | "location") => false,
         Some("uses-proxyprotocol") => is_of_cloud && !matches!(value, "true" | "false"),
@@ -67,10 +72,9 @@ fn ignored_settings(service: &Object) -> Vec<String> {
         }
     };
 
-    let annotations = service.value_at("metadata.annotations");
-    let annotations = annotations.as_object().into_iter().flatten();
-    let ignored = annotations.filter(|(key, value)| is_ignored(key, value.as_str().unwrap_or_default()));
-    let has_ranges = is_of_cloud && !service.value_at("spec.loadBalancerSourceRanges")[0].is_null();
+    let ignored = service.metadata.annotations.iter().flatten().filter(|(key, value)| is_ignored(key, value));
+    let ranges = service.spec().load_balancer_source_ranges.as_ref();
+    let has_ranges = is_of_cloud && ranges.is_some_and(|ranges| !ranges.is_empty());
     ignored
         .map(|(key, _)| key.clone())
         .chain(has_ranges.then(|| "loadBalancerSourceRanges".to_owned()))
@@ -78,11 +82,11 @@ fn ignored_settings(service: &Object) -> Vec<String> {
 }
 
 /// Whether the previous release redirects too.
-fn has_redirected(ingress: &Object) -> bool {
+fn has_redirected(ingress: &Ingress) -> bool {
     let is =
         |key: &str, value: &str| ingress.annotation(key).is_some_and(|it| it.eq_ignore_ascii_case(value));
-    let is_nginx =
-        ingress.value_at("spec.ingressClassName") == "nginx" || is("kubernetes.io/ingress.class", "nginx");
+    let is_nginx = ingress.spec().ingress_class_name.as_deref() == Some("nginx")
+        || is("kubernetes.io/ingress.class", "nginx");
 
     is_nginx && !is(SSL_REDIRECT, "false")
         || [SSL_REDIRECT, "nginx.ingress.kubernetes.io/force-ssl-redirect", "orlop.dev/redirect-to-https"]

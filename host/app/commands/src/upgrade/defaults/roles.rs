@@ -1,31 +1,27 @@
 //! Names the ServiceAccounts that will no longer be cluster administrators.
 
 use anyhow::Result;
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, HttpsClient, ListOptions, ResourceRef};
+use orlop_client::{Api, HttpsClient};
+use orlop_types::core::v1::ServiceAccount;
+use orlop_types::rbac::v1::ClusterRoleBinding;
 
 const BINDING: &str = "system:orlop:controllers";
 const NAMESPACE: &str = "kube-system";
 
-static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings");
-static ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
-
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
-    let subjects = match client.get(ResourceRef::new(&BINDINGS, "", BINDING)).await {
-        Err(error) if error.is_not_found() => return Ok(Vec::new()),
-        binding => binding?.value_at("subjects"),
+    let Some(binding) = Api::<ClusterRoleBinding>::all(client).get_opt(BINDING).await? else {
+        return Ok(Vec::new());
     };
     let is_bound = |name: &&str| {
-        subjects
-            .as_array()
-            .into_iter()
+        binding
+            .subjects
+            .iter()
             .flatten()
-            .any(|it| it["namespace"] == NAMESPACE && it["name"] == *name)
+            .any(|it| it.namespace.as_deref() == Some(NAMESPACE) && it.name == *name)
     };
 
     // The built-in controllers use these names without creating the ServiceAccounts.
-    let options = ListOptions { namespace: NAMESPACE.to_owned(), ..ListOptions::default() };
-    let accounts = client.list(&ACCOUNTS, &options).await?.items;
+    let accounts = Api::<ServiceAccount>::namespaced(client, NAMESPACE).undecoded().list().await?;
     let warning = |name| {
         format!(
             "serviceaccount {NAMESPACE}/{name}: it will have only Kubernetes' default role for that name.\n  To keep all \

@@ -1,12 +1,11 @@
 //! Names the objects that tenants can no longer create.
 
 use anyhow::Result;
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_client::{Api, HttpsClient, ListOptions};
 use orlop_pod_security::ENFORCE_LABEL;
 use orlop_roles::migrations::pod_security::{self, Affected};
-
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
+use orlop_types::core::v1::Service;
+use orlop_types::prelude::*;
 
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
@@ -19,8 +18,9 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         ));
     }
 
-    for service in client.list(&SERVICES, &ListOptions::default()).await?.items {
-        if service.value_at("spec.externalIPs").as_array().is_some_and(|ips| !ips.is_empty()) {
+    for service in Api::<Service>::all(client).list_each(&ListOptions::default()).await? {
+        let service = service?;
+        if service.spec().external_ips.as_ref().is_some_and(|ips| !ips.is_empty()) {
             warnings.push(format!(
                 "service {}/{}: it keeps its external IPs, but only administrators will be able to add one that is not a \
                  node's.\n  To let a tenant do so, grant `create` on `services/externalips` with a ClusterRoleBinding",
