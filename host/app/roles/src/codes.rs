@@ -92,6 +92,7 @@ fn of_one(error: &(dyn Error + 'static)) -> Option<Code> {
     match error.downcast_ref() {
         Some(ApiError::Transport { .. }) => Some(Code::ApiUnreachable),
         Some(ApiError::Status(status)) => of_status(status),
+        Some(ApiError::Decode(_)) => None,
         None if error.is::<TokenError>() => Some(Code::JoinToken),
         None if error.is::<IncompatibleData>() => Some(Code::DataVersion),
         // Opening the runtime fails in this way only if its lock is held.
