@@ -16,6 +16,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use async_trait::async_trait;
+use orlop_record::{Member, Record};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -25,7 +26,6 @@ use crate::error::RuntimeError;
 use crate::runc::blocking;
 use config::Network;
 
-const FORMAT: u32 = 1;
 /// The interval between attempts to release the attachments of removed sandboxes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -43,7 +43,6 @@ pub struct CniConfig {
 /// Everything that DEL needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Attachment {
-    version: u32,
     pod: PodKey,
     netns: PathBuf,
     network: Network,
@@ -52,6 +51,11 @@ struct Attachment {
     capabilities: Map<String, Value>,
     /// The result of the last plugin, set once all plugins have succeeded.
     result: Option<Value>,
+}
+
+impl Record for Attachment {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 /// Locked while its plugins run; `None` once it is released.
@@ -77,7 +81,7 @@ impl CniNetwork {
         for entry in fs::read_dir(directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             let is_record = path.extension().is_some_and(|extension| extension == "json");
-            match is_record.then(|| crate::record::load::<Attachment>(&path, FORMAT)).transpose()?.flatten() {
+            match is_record.then(|| Attachment::read_file_if_readable(&path)).transpose()?.flatten() {
                 Some(found) => {
                     let PodKey { sandbox_id, uid, .. } = found.pod.clone();
                     attachments.insert(sandbox_id, (uid, Arc::new(Some(found).into())));
@@ -147,11 +151,8 @@ impl CniNetwork {
 
     async fn save(&self, attachment: &Attachment) -> Result<(), NetworkError> {
         let path = self.record(&attachment.pod.sandbox_id);
-        let bytes = serde_json::to_vec(attachment).map_err(|e| NetworkError::new(e.to_string()))?;
-        let saved = blocking(move || {
-            orlop_durable::write(&path, bytes, orlop_durable::PRIVATE)
-                .map_err(|e| RuntimeError::io(format!("write {}", path.display()), e))
-        });
+        let attachment = attachment.clone();
+        let saved = blocking(move || Ok(attachment.write_file(&path)?));
         saved.await.map_err(|e| NetworkError {
             message: "cannot record the attachment".into(),
             source: Some(e.into()),
@@ -185,7 +186,6 @@ impl PodNetwork for CniNetwork {
         config: &PodSandboxConfig,
     ) -> Result<Vec<IpAddr>, NetworkError> {
         let mut attachment = Attachment {
-            version: FORMAT,
             pod: pod.clone(),
             netns: netns.to_owned(),
             network: self.network()?,

@@ -1,5 +1,7 @@
 //! The errors of runtime calls, modeled on gRPC status codes and the kubelet's reasons.
 
+use orlop_record::RecordError;
+
 /// Error of a [`crate::cri::Runtime`] call.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
@@ -147,6 +149,20 @@ pub enum RuntimeError {
     /// Any other failure, such as an unclassified gRPC status. An administrator must investigate.
     #[error("{0}")]
     Internal(String),
+}
+
+impl From<RecordError> for RuntimeError {
+    fn from(error: RecordError) -> Self {
+        match error {
+            RecordError::Io { action, path, source } => {
+                Self::io(format!("{action} {}", path.display()), source)
+            }
+            RecordError::NewerFormat { path, found, supported } => {
+                Self::NewerFormat { path, found, supported }
+            }
+            RecordError::Damaged { .. } => Self::io("read a record", error),
+        }
+    }
 }
 
 impl RuntimeError {

@@ -14,7 +14,6 @@ mod loopback;
 pub mod mount_table;
 pub mod nvidia;
 pub mod oom;
-mod record;
 pub mod remote;
 pub mod runc;
 mod signals;

@@ -1,10 +1,11 @@
 //! Fuzzes the node's DNS server, which parses input from any pod.
 
 use anyhow::{Context, Result, ensure};
-use orlop_dns::{Config, Dns};
+use orlop_apimachinery::Object;
+use orlop_dns::{Config, Dns, SavedObjects};
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// Builds a query with or without EDNS.
 fn question(name: &str, kind: u16, edns: bool) -> Vec<u8> {
@@ -54,26 +55,25 @@ fn dns() -> Result<Dns> {
         "metadata": {"name": "db-a", "namespace": "shop", "labels": labels},
         "endpoints": endpoints, "ports": ports,
     });
-    let known = json!({
-        "version": 1,
-        "services": [
-            service("web", json!({"clusterIP": "10.96.0.7", "ports": ports})),
-            service("db", json!({"clusterIP": "None"})),
-            service("outside", json!({"type": "ExternalName", "externalName": "example.org"})),
-        ],
-        "slices": [slice],
-    });
-    let checkpoint = std::env::temp_dir().join(format!("orlop-fuzz-dns-{}.json", std::process::id()));
-    std::fs::write(&checkpoint, known.to_string())?;
+    let services = [
+        service("web", json!({"clusterIP": "10.96.0.7", "ports": ports})),
+        service("db", json!({"clusterIP": "None"})),
+        service("outside", json!({"type": "ExternalName", "externalName": "example.org"})),
+    ];
+    let object = |value: &Value| Object::from_value(value).map(Arc::new);
+
     let dns = Dns::new(Config {
         listen: SocketAddrV4::new(Ipv4Addr::new(10, 96, 0, 10), 10053),
         domain: "cluster.local".to_owned(),
         networks: vec!["10.96.0.0/16".parse()?],
         resolv_conf: "".into(),
-        checkpoint: checkpoint.clone(),
+    })?;
+    dns.restore(SavedObjects {
+        services: services.iter().map(object).collect::<Result<_, _>>()?,
+        slices: vec![object(&slice)?],
+        settings: Vec::new(),
     });
-    std::fs::remove_file(&checkpoint)?;
-    Ok(dns?)
+    Ok(dns)
 }
 
 /// Checks that a response matches its query and fits the client's size limit, and that responses get no reply.

@@ -226,7 +226,7 @@ impl Site {
     /// Waits until the files of a node contain what it has last seen.
     fn has_saved(&self, node: u8, path: &str, text: &str) -> Result<()> {
         let mut grep = Command::new("grep");
-        says(grep.args(["-rlF", text]).arg(self.machines.data(node).join(path)), ".json").map(drop)
+        says(grep.args(["-rlF", text]).arg(self.machines.data(node).join(path)), path).map(drop)
     }
 
     fn standbys(&self) -> Result<usize> {
@@ -330,9 +330,9 @@ fn survive_outages(network: &str) -> Result<()> {
     for node in [MASTER, WORKER] {
         site.network_works(node)?;
         for pod in [MASTER, WORKER] {
-            site.has_saved(node, "dns.json", site.pod(pod))?;
+            site.has_saved(node, "node/last-known", site.pod(pod))?;
         }
-        site.has_saved(node, "dns.json", "example.org")?;
+        site.has_saved(node, "node/last-known", "example.org")?;
     }
 
     site.pods_outlive_the_process().context("with a stopped worker")?;

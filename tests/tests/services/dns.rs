@@ -148,9 +148,11 @@ fn names_outlive_the_masters() -> Result<()> {
     };
     finds(&machines, 0)?;
     finds(&machines, 1)?;
-    let known = machines.data(1).join("dns.json");
+    let known = machines.data(1).join("node/last-known");
     eventually("the worker to write down what it knows", || {
-        Ok(std::fs::read_to_string(&known).is_ok_and(|text| text.contains(&web)).then_some(()))
+        let mut files =
+            std::fs::read_dir(&known)?.flatten().flat_map(|file| std::fs::read_to_string(file.path()));
+        Ok(files.any(|text| text.contains(&web)).then_some(()))
     })?;
     machines.kill(0)?;
     finds(&machines, 1)?;

@@ -20,6 +20,7 @@ pub mod ingress_status;
 pub mod lease;
 mod metrics;
 mod name;
+mod persistence;
 pub mod plugin_streams;
 pub mod transfer;
 mod typed;
@@ -40,6 +41,7 @@ pub use informer::{
 };
 pub use lease::{Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 pub use name::{InvalidName, check_name};
+pub use persistence::Persistence;
 pub use typed::{Api, DynamicApi, Patch};
 pub use workqueue::{RateLimits, WorkQueue};
 

@@ -66,7 +66,8 @@ pub(super) fn stop_containers(layout: &Layout, termination: Termination) -> Resu
 
     let stopped = block_on(async {
         let runtime = driver.open_offline(layout).await?;
-        Ok(orlop_node::stop_containers(&layout.node(), &*runtime, &|step| eprintln!("{step}")).await?)
+        let pods = orlop_roles::last_known_pods(layout);
+        Ok(orlop_node::stop_containers(&layout.node(), &pods, &*runtime, &|step| eprintln!("{step}")).await?)
     });
     stopped.with_context(|| {
         if driver.is_remote() {

@@ -2,14 +2,13 @@
 //! them.
 
 use super::joining;
-use super::node::{Access, Machine};
+use super::node::{Access, Machine, Role};
 use super::settings::{ClusterSettings, NodeSettings};
 use super::tunnels::Masters;
 use super::{Tasks, block_on, log, until_signalled};
 use crate::directories::Layout;
 use crate::embedded;
 use crate::flags::AgentArgs;
-use crate::last_known::LastKnown;
 use crate::rejoin::Rejoin;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_client::ApiClient;
@@ -93,7 +92,7 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, join: Join, tasks: &Ta
     let (keys, cluster) = member(settings, join).await?;
     Rejoin::finish(&settings.layout)?;
     let keys = Arc::new(keys);
-    let machine = Machine::open(settings, &cluster, None, tasks).await?;
+    let machine = Machine::open(settings, &cluster, None, Role::Worker, tasks).await?;
 
     let servers = [cluster.servers(), args.server.clone()].concat();
     let mut config = HttpsConfig::new(servers, keys.client_config()?, USER_AGENT).masters_only();
@@ -135,17 +134,17 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, join: Join, tasks: &Ta
     let client: Arc<dyn ApiClient> = Arc::new(client);
     super::taints::of_worker(client.clone(), settings, tasks);
 
-    let last_known = LastKnown::open(client, &settings.layout, tasks.cancel.clone());
-    tasks.track(last_known.clone().run());
-    let node = Arc::new(last_known.only_secrets());
-    let client: Arc<dyn ApiClient> = Arc::new(last_known);
+    // The agent must not take a saved list of pods for the current one.
+    let node = machine.persistence.replaying_secrets(client.clone());
+    let client = machine.persistence.replaying(client);
 
     let ingress = orlop_ingress::Ingress::new(client.clone(), &settings.name, None);
     let access = Access {
         ingress,
         node,
         network: client.clone(),
-        proxy: client,
+        proxy: client.clone(),
+        services: client,
         tls: keys.server_config()?,
         clients: keys.clients(),
     };

@@ -1,9 +1,12 @@
 //! Follows the pod CIDRs of the cluster: `--cluster-cidr`, and the active ClusterCIDR objects.
 
-use orlop_apimachinery::{ErrorChain, Gvr, Object, cluster_cidr};
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{ApiClient, Informer, ListOptions};
 use orlop_network::{Ipv4Net, parse_cidr};
 use orlop_record::{Record, RecordError};
+use orlop_types::orlop::ClusterCidr;
+use orlop_types::prelude::*;
+use orlop_types::resources::CLUSTER_CIDRS;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -50,14 +53,13 @@ impl ClusterCidrs {
     pub(super) async fn follow(self, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
         let changed = Arc::new(Notify::new());
         let notify = changed.clone();
-        let (objects, watch) =
-            Informer::new(client, Gvr::new("orlop.dev", "v1", "clustercidrs"), ListOptions::default())
-                .with_handler(Box::new(move |_| notify.notify_one()))
-                .start(cancel.clone());
-        let active = |object: &Arc<Object>| cluster_cidr::active(&object.to_value()).map(str::to_owned);
+        let (objects, watch) = Informer::new(client, CLUSTER_CIDRS.clone(), ListOptions::default())
+            .with_handler(Box::new(move |_| notify.notify_one()))
+            .start(cancel.clone());
         let work = async {
             while objects.synced().await {
-                let added = Added { cidrs: objects.list().iter().filter_map(active).collect() };
+                let added =
+                    Added { cidrs: objects.list().iter().filter_map(|object| active(object)).collect() };
                 if added.after(self.first) != self.current() {
                     if let Err(error) = added.write_file(&self.file) {
                         tracing::warn!(error = %ErrorChain(&error), "cannot record the cluster's pod CIDRs for the next start");
@@ -68,6 +70,16 @@ impl ClusterCidrs {
             }
         };
         tokio::join!(watch, cancel.run_until_cancelled(work));
+    }
+}
+
+fn active(object: &Object) -> Option<String> {
+    match ClusterCidr::decode(object) {
+        Ok(cidr) => cidr.active().map(str::to_owned),
+        Err(error) => {
+            tracing::warn!(error = %ErrorChain(&error), "ignoring a ClusterCIDR");
+            None
+        }
     }
 }
 

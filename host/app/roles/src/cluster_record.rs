@@ -14,6 +14,8 @@ use orlop_doctor::Code;
 use orlop_doctor::notes::{Members, Note};
 use orlop_network::Mode;
 use orlop_store::{Span, Store};
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::prelude::*;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -92,7 +94,9 @@ pub(super) async fn rebuild(args: &ServerArgs, layout: &Layout) -> Result<Option
     let key = orlop_apiserver::cluster_info_key();
     let Some(mut value) = stored(args, layout, key.clone()).await? else { return Ok(None) };
     encryption::read(&args.store)?.map(|file| file.keys).unwrap_or_default().decrypt(&key, &mut value)?;
-    let Some(info) = orlop_apiserver::stored_object(&value) else {
+    let Some(info) =
+        orlop_apiserver::stored_object(&value).and_then(|info| ConfigMap::from_manifest(&info).ok())
+    else {
         bail!(Code::FileDamaged.error(format!(
             "cannot rebuild {}: the ConfigMap kube-public/cluster-info is unreadable; copy the file from another master, \
              or restore a backup",

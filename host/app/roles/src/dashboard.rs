@@ -5,7 +5,7 @@ use crate::embedded;
 use anyhow::Result;
 use orlop_apiserver::TokenIssuers;
 use orlop_dashboard::{Issuer, Options};
-use serde_json::Value;
+use serde::Deserialize;
 use std::path::PathBuf;
 
 /// `scratch` is the directory for the temporary files of replays and simulations.
@@ -31,6 +31,24 @@ pub(super) fn start(
     Ok(())
 }
 
+/// The part of an AuthenticationConfiguration that a login needs.
+#[derive(Default, Deserialize)]
+struct AuthenticationFile {
+    jwt: Vec<Authenticator>,
+}
+
+#[derive(Deserialize)]
+struct Authenticator {
+    issuer: IssuerSettings,
+}
+
+#[derive(Deserialize)]
+struct IssuerSettings {
+    url: String,
+    #[serde(default)]
+    audiences: Vec<String>,
+}
+
 /// Returns the issuers at which users can log in. The API server reports errors in the configuration file.
 fn issuers(configured: &TokenIssuers) -> Vec<Issuer> {
     match configured {
@@ -40,13 +58,11 @@ fn issuers(configured: &TokenIssuers) -> Vec<Issuer> {
         }
         TokenIssuers::File { path, .. } => {
             let text = std::fs::read(path).unwrap_or_default();
-            let file: Value = orlop_yaml::from_slice(&text).unwrap_or_default();
-            let issuer = |jwt: &Value| {
-                let (url, client_id) =
-                    (jwt["issuer"]["url"].as_str()?, jwt["issuer"]["audiences"][0].as_str()?);
-                Some(Issuer { url: url.to_owned(), client_id: client_id.to_owned() })
+            let file: AuthenticationFile = orlop_yaml::from_slice(&text).unwrap_or_default();
+            let issuer = |Authenticator { issuer }| {
+                Some(Issuer { url: issuer.url, client_id: issuer.audiences.into_iter().next()? })
             };
-            file["jwt"].as_array().into_iter().flatten().filter_map(issuer).collect()
+            file.jwt.into_iter().filter_map(issuer).collect()
         }
     }
 }

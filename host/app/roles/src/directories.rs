@@ -227,7 +227,12 @@ impl Layout {
         self.data.join("image-pulls")
     }
 
-    /// The checkpoint of this node's DNS records.
+    /// The objects that the node has last seen.
+    pub fn last_known(&self) -> PathBuf {
+        self.node().join("last-known")
+    }
+
+    /// The DNS checkpoint of release 0.4, until the next start converts it.
     pub fn dns(&self) -> PathBuf {
         self.data.join("dns.json")
     }

@@ -5,7 +5,8 @@ use super::settings::{ClusterSettings, NodeSettings};
 use crate::cidrs::ServiceCidrs;
 use crate::flags::dns::{DnsArgs, NameServers};
 use anyhow::{Context, Result};
-use orlop_dns::{Dns, Standby};
+use orlop_client::Persistence;
+use orlop_dns::{Dns, SavedObjects, Standby};
 use orlop_network::PodAddresses;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
@@ -53,7 +54,7 @@ impl ClusterDns {
         std::iter::once(domain).chain(servers.map(|servers| ("cluster-dns".to_owned(), servers)))
     }
 
-    /// Starts the built-in DNS server from its checkpoint, unless another server is used.
+    /// Starts the built-in DNS server from the saved objects, unless another server is used.
     ///
     /// # Errors
     /// If the domain is invalid.
@@ -62,6 +63,7 @@ impl ClusterDns {
         settings: &NodeSettings,
         cluster: &ClusterSettings,
         pod_ranges: Vec<ipnet::Ipv4Net>,
+        persistence: &Persistence,
         tasks: &Tasks,
     ) -> Result<Option<Dns>> {
         let Some(listen) = self.own else {
@@ -76,12 +78,15 @@ impl ClusterDns {
             domain: self.domain.clone(),
             networks: networks.collect(),
             resolv_conf: settings.args.resolv_conf.clone().into(),
-            checkpoint: settings.layout.dns(),
         })?;
+        if let Some(saved) = SavedObjects::load(persistence) {
+            dns.restore(saved);
+        }
 
         let program = std::env::current_exe().context("cannot find this binary")?;
         let dns = dns.with_standby(Standby {
             command: vec![program.into(), "dns-standby".into()],
+            saved_objects: settings.layout.last_known(),
             token_file: settings.layout.dns_standby(),
             node_socket: settings.layout.image_socket(),
         });
@@ -93,7 +98,7 @@ impl ClusterDns {
 /// Answers the DNS queries of a stopped node's pods.
 pub fn run_dns_standby() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    Ok(runtime.block_on(orlop_dns::run_standby())?)
+    Ok(runtime.block_on(orlop_dns::run_standby(crate::last_known::dns_objects))?)
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! The checks that a host makes before it joins a cluster, and the procedure by which a master joins.
 
 use super::settings::{ClusterSettings, NodeSettings};
+use super::versions::ServerVersion;
 use crate::directories::{Layout, remove_file, set_aside};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::{Gvr, Reason};
+use orlop_apimachinery::Reason;
+use orlop_client::Api;
 use orlop_client::https::{HttpsClient, HttpsConfig, ServerAddress};
-use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::Code;
 use orlop_join::master::{self, Application, MasterError, Welcome};
 use orlop_join::{JoinToken, trust};
@@ -15,8 +16,8 @@ use orlop_machines::version::Version;
 use orlop_pki::Pki;
 use orlop_raft::{Invitation, RaftStore};
 use orlop_record::Record;
+use orlop_types::core::v1::ConfigMap;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -46,9 +47,9 @@ pub async fn check_version(client: &HttpsClient, renewal: &str) -> Result<()> {
         ))),
         answer => answer.context("cannot get the cluster's version")?,
     };
-    let version: Value = serde_json::from_slice(&answer).context("cannot parse the cluster's version")?;
-    let theirs = version["gitVersion"].as_str().unwrap_or_default();
-    match version_conflict(env!("CARGO_PKG_VERSION"), theirs) {
+    let version: ServerVersion =
+        serde_json::from_slice(&answer).context("cannot parse the cluster's version")?;
+    match version_conflict(env!("CARGO_PKG_VERSION"), &version.git_version) {
         Some(conflict) => {
             bail!(Code::VersionSkew.error(format!("{conflict}; install another version of orlop here")))
         }
@@ -61,9 +62,8 @@ pub async fn check_version(client: &HttpsClient, renewal: &str) -> Result<()> {
 /// # Errors
 /// If they are missing or invalid.
 pub(super) async fn cluster_settings(client: &HttpsClient) -> Result<ClusterSettings> {
-    let maps = Gvr::new("", "v1", "configmaps");
-    let info = client.get(ResourceRef::new(&maps, trust::NAMESPACE, trust::NAME)).await;
-    ClusterSettings::from_cluster_info(&info.context("cannot get the cluster's settings")?.to_value())
+    let info = Api::<ConfigMap>::namespaced(client, trust::NAMESPACE).get(trust::NAME).await;
+    ClusterSettings::from_cluster_info(&info.context("cannot get the cluster's settings")?)
 }
 
 /// `joining.json`: the membership that a joining master was promised. It has the shape of a [`Welcome`] without keys.

@@ -57,6 +57,7 @@ mod validation;
 mod versions;
 
 pub use dns::run_dns_standby;
+pub use last_known::last_known_pods;
 
 use crate::directories::Layout;
 use anyhow::Result;

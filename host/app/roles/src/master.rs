@@ -6,7 +6,7 @@ mod settings;
 use super::control_plane::ControlPlane;
 use super::joining::{self, Candidate};
 use super::masters::MastersApi;
-use super::node::{Access, Machine};
+use super::node::{Access, Machine, Role};
 use super::paths::Paths;
 use super::settings::{ClusterSettings, NodeSettings};
 use super::storage::{self, Storage};
@@ -119,7 +119,8 @@ async fn start(
 
     let membership = apply_to_join(settings, address).await?;
     // Take the exclusive resources first, so that a second process fails before it changes anything.
-    let machine = Machine::open(&settings.node, &settings.cluster, settings.pods, tasks).await?;
+    let machine =
+        Machine::open(&settings.node, &settings.cluster, settings.pods, Role::Master, tasks).await?;
     let storage = open_storage(settings, membership, tasks, store_tasks).await?;
     backups::finish_restore(&settings.node.layout, &settings.node.name, &storage).await?;
 
@@ -143,7 +144,7 @@ async fn start(
 
     plugins.run();
     start_manifests(settings, &api, tasks);
-    let access = node_access(&settings.node.name, &api, services);
+    let access = node_access(&settings.node.name, &api, services, &machine);
     machine.run(&settings.node, Some(settings.args.listen), access, tasks)?;
     Ok(())
 }
@@ -277,7 +278,7 @@ fn start_manifests(settings: &Settings, api: &ApiServer, tasks: &Tasks) {
 }
 
 /// Returns the in-process clients of the master's own node.
-fn node_access(name: &str, api: &ApiServer, services: Services) -> Access {
+fn node_access(name: &str, api: &ApiServer, services: Services, machine: &Machine) -> Access {
     let Services { backend, node_tls, clients, .. } = services;
     let leads = Box::new(move || backend.leads());
     let node = api.loopback(UserInfo::new(format!("system:node:{name}"), ["system:nodes"]));
@@ -285,6 +286,7 @@ fn node_access(name: &str, api: &ApiServer, services: Services) -> Access {
         ingress: Ingress::new(api.loopback(UserInfo::master("system:ingress")), name, Some(leads)),
         network: node.clone(),
         proxy: node.clone(),
+        services: machine.persistence.saving(node.clone()),
         node,
         tls: node_tls,
         clients,

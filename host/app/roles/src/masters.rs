@@ -5,11 +5,12 @@ use super::settings::ClusterSettings;
 use crate::codes::rejection;
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::{ErrorChain, Gvr, Reason, Status};
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_apimachinery::{ErrorChain, Reason, Status};
+use orlop_client::{Api, ApiClient};
 use orlop_doctor::Code;
 use orlop_join::master::{Application, ENCRYPTION_PATH, LEADER_PATH, Master, Masters, PATH, Welcome};
 use orlop_raft::{Invitation, Member, MembershipError, RaftStore};
+use orlop_types::core::v1::Node;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +21,13 @@ use tokio::net::TcpStream;
 const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
 /// The timeout for connecting to a joining master's peer port.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The body of a request to transfer the leadership.
+#[derive(serde::Deserialize)]
+struct WantedLeader {
+    #[serde(default)]
+    name: String,
+}
 
 /// Serves the membership paths below `/orlop/v1/`.
 pub(super) struct MastersApi {
@@ -115,8 +123,7 @@ impl MastersApi {
             );
         }
         let name = &application.name;
-        let nodes = Gvr::new("", "v1", "nodes");
-        match self.client.get(ResourceRef::new(&nodes, "", name)).await {
+        match Api::<Node>::all(&*self.client).undecoded().get(name).await {
             Ok(_) => {
                 return refuse(
                     Code::JoinNameTaken,
@@ -181,9 +188,9 @@ impl MastersApi {
                 Ok(json!({"id": id}))
             }
             ("PUT", None) if path == LEADER_PATH => {
-                let wanted: Value = serde_json::from_slice(&body)
+                let wanted: WantedLeader = serde_json::from_slice(&body)
                     .map_err(|error| Status::failure(Reason::BadRequest, format!("invalid JSON: {error}")))?;
-                let id = self.member(wanted["name"].as_str().unwrap_or_default()).await?;
+                let id = self.member(&wanted.name).await?;
                 self.store()?.move_leadership(id).await.map_err(refusal)?;
                 Ok(json!({"id": id}))
             }

@@ -21,16 +21,17 @@ mod shared_children;
 mod tests;
 
 use super::Tasks;
-use orlop_apimachinery::{Gvr, Object, UserInfo};
+use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_apiserver::ApiServer;
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, Patch};
 use orlop_polling::Backoff;
+use orlop_types::core::v1::Namespace;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+const KUBE_SYSTEM: &str = "kube-system";
 const LAST_MIGRATION: &str = "orlop.dev/migrations";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -113,14 +114,6 @@ pub struct Setting {
     pub description: String,
 }
 
-async fn merge(client: &dyn ApiClient, at: ResourceRef<'_>, patch: &Value) -> Result<(), ApiError> {
-    client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
-}
-
-fn kube_system() -> ResourceRef<'static> {
-    ResourceRef::new(&NAMESPACES, "", "kube-system")
-}
-
 /// Returns the migrations that follow the recorded one.
 fn after(record: Option<&str>) -> Vec<Migration> {
     // Migrations relax defaults, so a damaged record must not make them run again.
@@ -129,7 +122,8 @@ fn after(record: Option<&str>) -> Vec<Migration> {
 }
 
 async fn pending(client: &dyn ApiClient) -> Result<Vec<Migration>, ApiError> {
-    Ok(after(client.get(kube_system()).await?.annotation(LAST_MIGRATION).as_deref()))
+    let namespace = Api::<Namespace>::all(client).undecoded().get(KUBE_SYSTEM).await?;
+    Ok(after(namespace.annotation(LAST_MIGRATION).as_deref()))
 }
 
 /// Returns the settings that the pending migrations would write.
@@ -198,7 +192,8 @@ async fn run(api: &ApiServer) -> Result<(), ApiError> {
     }
 
     if let Some(last) = last {
-        merge(&*client, kube_system(), &json!({"metadata": {"annotations": last.record()}})).await?;
+        let patch = Patch::merge(json!({"metadata": {"annotations": last.record()}}));
+        Api::<Namespace>::all(&*client).patch(KUBE_SYSTEM, patch).await?;
     }
     result
 }
@@ -207,8 +202,9 @@ async fn run(api: &ApiServer) -> Result<(), ApiError> {
 async fn write_all(client: &dyn ApiClient, settings: &[Setting]) -> Result<(), ApiError> {
     let mut result = Ok(());
     for Setting { resource, namespace, name, patch, description } in settings {
-        let written = merge(client, ResourceRef::new(resource, namespace, name), patch).await;
-        result = result.and(report(written, description));
+        let written =
+            Api::dynamic(client, resource, namespace).patch(name, Patch::merge(patch.clone())).await;
+        result = result.and(report(written.map(drop), description));
     }
     result
 }
@@ -223,15 +219,6 @@ fn report(written: Result<(), ApiError>, description: &str) -> Result<(), ApiErr
         Err(error) => return Err(error),
     }
     Ok(())
-}
-
-/// Returns `None` if the object does not exist.
-async fn find(client: &dyn ApiClient, at: ResourceRef<'_>) -> Result<Option<Arc<Object>>, ApiError> {
-    match client.get(at).await {
-        Ok(object) => Ok(Some(object)),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 /// Whether the API server has decided against a request, as opposed to failing.

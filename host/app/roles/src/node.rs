@@ -7,10 +7,10 @@ use super::runtime::SelectedRuntime;
 use super::settings::{ClusterSettings, NodeSettings};
 use super::{Tasks, traffic};
 use crate::flags::Component;
-use crate::image_service;
+use crate::{image_service, last_known};
 use anyhow::{Context, Result, bail};
 use orlop_apimachinery::UserInfo;
-use orlop_client::{ApiClient, ServiceInformers};
+use orlop_client::{ApiClient, Persistence, ServiceInformers};
 use orlop_container::Runtime;
 use orlop_dns::Dns;
 use orlop_doctor::Code;
@@ -25,6 +25,13 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::watch;
+
+/// What the process runs besides the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Master,
+    Worker,
+}
 
 /// The resources that only one process on a host may hold.
 pub(super) struct Machine {
@@ -42,6 +49,7 @@ pub(super) struct Machine {
     dns: ClusterDns,
     /// This node's DNS server, if it runs one.
     names: Option<Dns>,
+    pub(super) persistence: Persistence,
 }
 
 /// The node's API clients, and the TLS settings of its own port.
@@ -52,6 +60,8 @@ pub(super) struct Access {
     pub(super) network: Arc<dyn ApiClient>,
     /// The client of the proxy.
     pub(super) proxy: Arc<dyn ApiClient>,
+    /// The client of the informers of Services and EndpointSlices. It must save them, for DNS.
+    pub(super) services: Arc<dyn ApiClient>,
     pub(super) ingress: Ingress,
     /// The TLS configuration of the kubelet port.
     pub(super) tls: Arc<rustls::ServerConfig>,
@@ -68,6 +78,7 @@ impl Machine {
         settings: &NodeSettings,
         cluster: &ClusterSettings,
         pod_cidr: Option<Ipv4Net>,
+        role: Role,
         tasks: &Tasks,
     ) -> Result<Self> {
         orlop_container::oom::protect_host();
@@ -85,7 +96,11 @@ impl Machine {
         if foreign_pods && settings.args.pod_mtu.is_some() {
             tracing::warn!("--pod-mtu has no effect, because the container runtime has its own CNI plugin");
         }
-        let mut network = layout.network(pod_cidr);
+
+        let persistence =
+            last_known::open(layout, &settings.name, role == Role::Worker, tasks.cancel.clone());
+        let mut network =
+            layout.network(pod_cidr.or_else(|| last_known::pod_cidr(&persistence, &settings.name)));
         network.max_mtu = settings.args.pod_mtu.map(u32::from);
         let cluster_cidrs = ClusterCidrs::load(cluster.cluster_cidr.ipv4, layout.cluster_cidrs())?;
         network.direct = cluster_cidrs.current();
@@ -117,7 +132,7 @@ impl Machine {
         layout.record_start_or_warn();
 
         // Running pods need DNS even before a master is reachable.
-        let names = dns.start(settings, cluster, cluster_cidrs.current(), tasks)?;
+        let names = dns.start(settings, cluster, cluster_cidrs.current(), &persistence, tasks)?;
         image_service::serve(
             &layout.image_socket(),
             runtime.clone(),
@@ -136,6 +151,7 @@ impl Machine {
             cluster_cidrs,
             dns,
             names,
+            persistence,
         })
     }
 
@@ -161,7 +177,7 @@ impl Machine {
         config.cluster_dns = self.dns.servers;
         access.ingress.set_cluster_domain(&self.dns.domain);
         config.cluster_domain = self.dns.domain;
-        let Access { node, network: network_api, proxy, ingress, tls, clients } = access;
+        let Access { node, network: network_api, proxy, services, ingress, tls, clients } = access;
         let own_ports = api.map(|api| api.port()).into_iter().chain([settings.args.kubelet_port]);
         crate::own_ports::publish(self.own_ports, own_ports.collect(), ingress.listening(), tasks);
 
@@ -211,7 +227,7 @@ impl Machine {
         }
 
         let api = node.clone();
-        let node = Node::new(config, node, self.runtime);
+        let node = Node::new(config, node, self.runtime).with_persistence(self.persistence.clone());
         let (all, cancel) = (tasks.clone(), tasks.cancel.child_token());
         tasks.track(async move {
             if let Err(error) = node.run(cancel).await {
@@ -220,7 +236,7 @@ impl Machine {
         });
 
         // The proxy, the ingress controller and DNS share one watch of Services and one of EndpointSlices.
-        let mut informers = ServiceInformers::new(proxy.clone());
+        let mut informers = ServiceInformers::new(services);
         let proxy = traffic::proxy(
             settings,
             &self.cluster,
@@ -235,9 +251,10 @@ impl Machine {
         traffic::start_ingress(settings, ingress, &mut informers, tasks);
         if let Some(dns) = self.names {
             informers.subscribe(Arc::new(dns.clone()));
-            tasks.track(dns.follow(api, tasks.cancel.clone()));
+            tasks.track(dns.follow(self.persistence.saving(api), tasks.cancel.clone()));
         }
         tasks.track(informers.run(tasks.cancel.clone()));
+        tasks.track(self.persistence.run());
         let (all, cancel) = (tasks.clone(), tasks.cancel.child_token());
         tasks.track(async move {
             if let Err(error) = proxy.run(cancel).await {

@@ -2,16 +2,16 @@
 
 use super::master::Master;
 use crate::directories::Layout;
-use orlop_apimachinery::{Gvr, UserInfo};
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::UserInfo;
+use orlop_client::{Api, ApiClient, Patch};
 use orlop_doctor::POLICY_FILE_PROBLEMS;
 use orlop_policy_file::{POLL_INTERVAL, PolicyFile};
+use orlop_types::core::v1::Node;
 use serde_json::json;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 /// A Node that has registered again gets its annotation back after this time.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a problem that persists is logged again.
@@ -80,9 +80,8 @@ impl PolicyFiles {
             }
 
             let problems = &log.problems;
-            let patch = json!({"metadata": {"annotations": {POLICY_FILE_PROBLEMS: problems}}}).to_string();
-            let at = ResourceRef::new(&NODES, "", &node);
-            match client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await {
+            let patch = json!({"metadata": {"annotations": {POLICY_FILE_PROBLEMS: problems}}});
+            match Api::<Node>::all(&*client).patch(&node, Patch::merge(patch)).await {
                 Ok(_) => due = problems.is_some().then(|| Instant::now() + REPUBLISH_INTERVAL),
                 Err(error) if error.is_not_found() && problems.is_none() => due = None,
                 Err(error) => {

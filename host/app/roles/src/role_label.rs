@@ -1,16 +1,16 @@
 //! Keeps the role label on a master's Node. The node agent cannot set it: NodeRestriction forbids that.
 
 use super::master::Master;
-use bytes::Bytes;
-use orlop_apimachinery::{Gvr, UserInfo};
-use orlop_client::{ApiClient, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::UserInfo;
+use orlop_client::{Api, ApiClient, Informer, ListOptions, Patch};
+use orlop_types::core::v1::Node;
+use orlop_types::resources::NODES;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 pub(super) const LABEL: &str = orlop_apimachinery::node_network::CONTROL_PLANE;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -28,12 +28,11 @@ async fn keep(client: Arc<dyn ApiClient>, name: String, cancel: CancellationToke
         .with_handler(Box::new(move |_| notify.notify_one()))
         .start(cancel.clone());
     let label = async {
-        let patch = Bytes::from(json!({"metadata": {"labels": {LABEL: ""}}}).to_string());
-        let (at, options) = (ResourceRef::new(&NODES, "", &name), WriteOptions::default());
+        let patch = Patch::merge(json!({"metadata": {"labels": {LABEL: ""}}}));
         loop {
             changed.notified().await;
             if nodes.get("", &name).is_some_and(|node| node.label(LABEL).is_none())
-                && let Err(error) = client.patch(at, PatchType::Merge, patch.clone(), &options).await
+                && let Err(error) = Api::<Node>::all(&*client).patch(&name, patch.clone()).await
             {
                 tracing::warn!(node = name, label = LABEL, %error, "cannot label this master's Node, retrying");
                 tokio::time::sleep(RETRY_INTERVAL).await;

@@ -14,6 +14,7 @@ use orlop_doctor::addresses::HostNetworks;
 use orlop_network::Mode;
 use orlop_node::{ManifestUrl, NodeConfig, SysctlAllowlist};
 use orlop_record::Record;
+use orlop_types::core::v1::ConfigMap;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::fs::DirBuilder;
@@ -97,12 +98,13 @@ impl ClusterSettings {
     ///
     /// # Errors
     /// If a required setting is missing, or any setting is invalid.
-    pub(super) fn from_cluster_info(info: &serde_json::Value) -> Result<Self> {
-        fn optional<T: FromStr<Err: Display>>(info: &serde_json::Value, key: &str) -> Result<Option<T>> {
-            let parsed = info["data"][key].as_str().map(str::parse::<T>).transpose();
+    pub(super) fn from_cluster_info(info: &ConfigMap) -> Result<Self> {
+        fn optional<T: FromStr<Err: Display>>(info: &ConfigMap, key: &str) -> Result<Option<T>> {
+            let parsed =
+                info.data.as_ref().and_then(|data| data.get(key)).map(|text| text.parse::<T>()).transpose();
             parsed.map_err(|error| anyhow!("the cluster publishes an invalid {key}: {error}"))
         }
-        fn required<T: FromStr<Err: Display>>(info: &serde_json::Value, key: &str) -> Result<T> {
+        fn required<T: FromStr<Err: Display>>(info: &ConfigMap, key: &str) -> Result<T> {
             optional(info, key)?.with_context(|| format!("the cluster does not publish its {key}"))
         }
 

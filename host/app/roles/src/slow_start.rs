@@ -43,8 +43,8 @@ async fn report(client: Arc<dyn ApiClient>, node: String, mut loaded: watch::Rec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use orlop_apimachinery::Gvr;
     use orlop_testkit::MemoryApi;
+    use orlop_types::resources::EVENTS;
 
     #[tokio::test(start_paused = true)]
     async fn only_a_slow_start_is_reported() {
@@ -54,7 +54,7 @@ mod tests {
             report(api.client(), node.to_owned(), loaded.subscribe()).await;
         }
 
-        let events = api.peek_all(&Gvr::new("", "v1", "events"));
+        let events = api.peek_all(&EVENTS);
         assert_eq!(events.len(), 1);
         assert!(events[0].name().starts_with("slow."));
     }

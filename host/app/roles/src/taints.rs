@@ -4,15 +4,14 @@
 use super::Tasks;
 use super::master::Master;
 use super::settings::NodeSettings;
-use bytes::Bytes;
-use k8s_openapi::api::core::v1::Taint;
-use orlop_apimachinery::{Gvr, Status, UserInfo};
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::UserInfo;
+use orlop_client::{Api, ApiClient, ApiError, Patch};
+use orlop_types::core::v1::{Node, Taint};
+use orlop_types::prelude::*;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The taint of `--dedicated`, which is also kubeadm's.
@@ -51,12 +50,10 @@ async fn reconcile(
     wanted: &[Taint],
     may_write: bool,
 ) -> Result<(), ApiError> {
-    let at = ResourceRef::new(&NODES, "", name);
-    let mut node = client.get(at).await?.to_value();
-    let unreadable = |error| Status::internal(format!("cannot parse the taints of the node {name}: {error}"));
-    let taints: Option<Vec<Taint>> =
-        serde_json::from_value(node["spec"]["taints"].take()).map_err(unreadable)?;
-    let mut taints = taints.unwrap_or_default();
+    let nodes = Api::<Node>::all(client);
+    let node = nodes.get(name).await?;
+    let mut taints = node.taints().to_vec();
+
     let is_same = |a: &Taint, b: &Taint| (&a.key, &a.effect) == (&b.key, &b.effect);
     let is_set = |one: &Taint| taints.iter().any(|taint| is_same(taint, one) && taint.value == one.value);
     let missing: Vec<&Taint> = wanted.iter().filter(|one| !is_set(one)).collect();
@@ -73,11 +70,9 @@ async fn reconcile(
         }
         return Ok(());
     }
+
     taints.retain(|taint| !missing.iter().any(|one| is_same(taint, one)));
     taints.extend(missing.into_iter().cloned());
-    let patch = json!({"metadata": {"resourceVersion": node["metadata"]["resourceVersion"]}, "spec": {"taints": taints}});
-    client
-        .patch(at, PatchType::Merge, Bytes::from(patch.to_string()), &WriteOptions::default())
-        .await
-        .map(drop)
+    let patch = Patch::merge(json!({"spec": {"taints": taints}})).if_unchanged(node.resource_version());
+    nodes.patch(name, patch).await.map(drop)
 }

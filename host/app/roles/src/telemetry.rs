@@ -4,14 +4,14 @@ use super::Tasks;
 use super::control_plane::ControlPlane;
 use super::settings::NodeSettings;
 use anyhow::{Context, Result};
-use orlop_apimachinery::quantity::Quantity;
-use orlop_apimachinery::{Gvr, Object, UserInfo};
-use orlop_client::{ApiClient, ListOptions};
+use orlop_apimachinery::{ErrorChain, UserInfo};
+use orlop_client::{Api, ApiClient, ListOptions};
 use orlop_pki::ServerTrust;
 use orlop_raft::{RaftStore, Role};
 use orlop_store::Store;
 use orlop_telemetry::metrics::{self, gauge};
 use orlop_telemetry::{history, traces};
+use orlop_types::metrics::NodeMetrics;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,29 +118,25 @@ fn of_store(store: &Arc<RaftStore>, quota: u64) {
 
 /// Keeps the total resource usage of all responding nodes up to date.
 async fn usage(client: Arc<dyn ApiClient>) {
-    static NODES: Gvr = Gvr::new("metrics.k8s.io", "v1beta1", "nodes");
     let sums = [
         ("cpu", gauge("orlop_nodes_cpu_usage_cores", "CPU cores in use on all nodes.")),
         ("memory", gauge("orlop_nodes_memory_usage_bytes", "Memory in use on all nodes.")),
     ];
-    let mut nodes = Vec::new();
+    let mut nodes = Vec::<NodeMetrics>::new();
     loop {
         for (resource, gauge) in &sums {
-            let used = |node: &Arc<Object>| {
-                Quantity::parse(node.to_value().get("usage")?.get(resource)?.as_str()?).ok()
-            };
-            gauge.set(
-                nodes
-                    .iter()
-                    .filter_map(used)
-                    .map(Quantity::approximate)
-                    .reduce(|a, b| a + b)
-                    .unwrap_or(f64::NAN),
-            );
+            let used =
+                nodes.iter().filter_map(|node| node.usage.get(*resource)).map(|used| used.approximate());
+            gauge.set(used.reduce(|a, b| a + b).unwrap_or(f64::NAN));
         }
         drop(nodes);
         let count = metrics::Snapshot::take().total("orlop_nodes").unwrap_or_default();
         tokio::time::sleep(USAGE_INTERVAL.max(USAGE_INTERVAL_PER_NODE.mul_f64(count.max(0.0)))).await;
-        nodes = client.list(&NODES, &ListOptions::default()).await.map(|list| list.items).unwrap_or_default();
+
+        // Without metrics, the gauges have no value.
+        let listed = Api::all(&*client).list_each(&ListOptions::default()).await.into_iter().flatten();
+        nodes = Vec::from_iter(listed.flat_map(|node| {
+            node.inspect_err(|error| tracing::debug!(error = %ErrorChain(error), "ignoring a node's usage"))
+        }));
     }
 }

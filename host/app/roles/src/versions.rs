@@ -7,18 +7,26 @@ use super::settings::NodeSettings;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use jiff::Timestamp;
-use orlop_apimachinery::{ErrorChain, Gvr, UserInfo};
+use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_client::https::HttpsClient;
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, ApiClient};
 use orlop_doctor::Code;
 use orlop_machines::query::nodes;
 use orlop_machines::version::{Version, claim_directory, last_version, mark_directory};
+use orlop_types::coordination::v1::Lease;
+use orlop_types::prelude::*;
+use serde::Deserialize;
 use std::time::Duration;
-
-static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
 /// The interval between attempts to reach the masters.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The response to `/version`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct ServerVersion {
+    pub(super) git_version: String,
+}
 
 /// Checks that this release may use the data directory, and discards what a rollback has outdated.
 pub(crate) fn claim(layout: &Layout) -> Result<()> {
@@ -41,13 +49,12 @@ fn mark(data: &std::path::Path) {
 
 /// Returns whether a node has renewed its Lease recently. After a shutdown of the whole cluster, every Node is still Ready.
 async fn has_heartbeat(client: &dyn ApiClient, node: &str) -> Result<bool> {
-    let lease = match client.get(ResourceRef::new(&LEASES, "kube-node-lease", node)).await {
-        Err(error) if error.is_not_found() => return Ok(false),
-        lease => lease?.to_value(),
+    let Some(lease) = Api::<Lease>::namespaced(client, "kube-node-lease").get_opt(node).await? else {
+        return Ok(false);
     };
 
-    let renewed = lease["spec"]["renewTime"].as_str().and_then(|time| time.parse::<Timestamp>().ok());
-    let seconds = lease["spec"]["leaseDurationSeconds"].as_i64().unwrap_or_default();
+    let renewed = lease.spec().renew_time.as_ref().map(|time| time.0);
+    let seconds = i64::from(lease.spec().lease_duration_seconds.unwrap_or_default());
     Ok(renewed.is_none_or(|renewed| Timestamp::now().duration_since(renewed).as_secs() < seconds))
 }
 
@@ -82,9 +89,9 @@ pub(super) fn of_worker(client: HttpsClient, settings: &NodeSettings, tasks: &Ta
                 Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         };
-        let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
+        let answer: ServerVersion = serde_json::from_slice(&answer).unwrap_or_default();
         let own = Version::own();
-        match answer["gitVersion"].as_str().and_then(Version::parse) {
+        match Version::parse(&answer.git_version) {
             Some(other) if !own.goes_with(other) => ends.fail(Code::VersionSkew.error(format!(
                 "this host has version {own} and the cluster has {other}; they must be at most one release \
                  apart: install another version of orlop here"

@@ -1,8 +1,8 @@
 //! JSON files with a format number.
 //!
-//! A record is a JSON object with the member `format`. A record without it was written before there were format numbers,
-//! and is format 1. Readers ignore members that they do not know, so adding an optional member needs no new format. Raise
-//! [`Record::FORMAT`] only for a change that the previous release would misread.
+//! A record is a JSON object with a format number; [`Member`] names it. A record without the number was written before
+//! there were format numbers, and is format 1. Readers ignore members that they do not know, so adding an optional member
+//! needs no new format. Raise [`Record::FORMAT`] only for a change that the previous release would misread.
 #![forbid(unsafe_code)]
 
 use serde::de::DeserializeOwned;
@@ -47,9 +47,59 @@ pub enum RecordError {
     },
 }
 
-#[derive(Deserialize)]
-struct Header {
-    format: Option<u32>,
+/// For callers that report errors of the file system by their kind.
+impl From<RecordError> for io::Error {
+    fn from(error: RecordError) -> Self {
+        match error {
+            RecordError::Io { source, .. } => source,
+            other => Self::new(io::ErrorKind::InvalidData, other),
+        }
+    }
+}
+
+/// The member of a record that holds its format number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Member {
+    /// `format`. New records use it.
+    Format,
+    /// `version`, in the files of the node agent and the container runtime. They are not indented.
+    Version,
+    /// The file has no place for a number; see [`Bare`].
+    None,
+}
+
+impl Member {
+    fn read(self, bytes: &[u8]) -> serde_json::Result<Option<u32>> {
+        #[derive(Deserialize)]
+        struct Format {
+            format: Option<u32>,
+        }
+        #[derive(Deserialize)]
+        struct Version {
+            version: Option<u32>,
+        }
+
+        Ok(match self {
+            Self::Format => serde_json::from_slice::<Format>(bytes)?.format,
+            Self::Version => serde_json::from_slice::<Version>(bytes)?.version,
+            Self::None => None,
+        })
+    }
+}
+
+/// A file that holds only a string, a number, a list, or an API object, whose `apiVersion` names its format.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Bare<T>(pub T);
+
+impl<T: Serialize + DeserializeOwned> Record for Bare<T> {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::None;
+}
+
+/// Returns whether the disk has lost the contents, so that another attempt would fail too.
+fn is_unreadable(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EIO | libc::EISDIR | libc::EBADMSG | libc::EUCLEAN))
 }
 
 #[derive(Serialize)]
@@ -63,13 +113,24 @@ struct Numbered<'a, T> {
 pub trait Record: Serialize + DeserializeOwned {
     /// The format that this release writes, and the newest that it reads.
     const FORMAT: u32;
+    /// Where the file has its format number.
+    const MEMBER: Member = Member::Format;
 
     /// The contents of the file.
     ///
     /// # Errors
     /// If the type does not serialize to a JSON object.
     fn encode(&self) -> io::Result<Vec<u8>> {
-        Ok(serde_json::to_vec_pretty(&Numbered { format: Self::FORMAT, record: self })?)
+        Ok(match Self::MEMBER {
+            Member::Format => serde_json::to_vec_pretty(&Numbered { format: Self::FORMAT, record: self })?,
+            Member::Version => {
+                let mut value = serde_json::to_value(self)?;
+                let members = value.as_object_mut().ok_or(io::ErrorKind::InvalidInput)?;
+                members.insert("version".to_owned(), Self::FORMAT.into());
+                serde_json::to_vec(&value)?
+            }
+            Member::None => serde_json::to_vec(self)?,
+        })
     }
 
     /// Parses the contents of the file `path`.
@@ -79,7 +140,7 @@ pub trait Record: Serialize + DeserializeOwned {
     fn decode(bytes: &[u8], path: &Path) -> Result<Self, RecordError> {
         let damaged =
             |error: serde_json::Error| RecordError::Damaged { path: path.to_owned(), line: error.line() };
-        match serde_json::from_slice::<Header>(bytes).map_err(damaged)?.format {
+        match Self::MEMBER.read(bytes).map_err(damaged)? {
             Some(found) if found > Self::FORMAT => {
                 Err(RecordError::NewerFormat { path: path.to_owned(), found, supported: Self::FORMAT })
             }
@@ -111,6 +172,45 @@ pub trait Record: Serialize + DeserializeOwned {
             }
             other => other,
         }
+    }
+
+    /// Like [`Self::read_file_if_intact`], but a file that the disk has lost counts as damaged too.
+    ///
+    /// # Errors
+    /// [`RecordError::NewerFormat`], or [`RecordError::Io`] if a later attempt may succeed.
+    fn read_file_if_readable(path: &Path) -> Result<Option<Self>, RecordError> {
+        match Self::read_file_if_intact(path) {
+            Err(RecordError::Io { source, .. }) if is_unreadable(&source) => {
+                tracing::warn!(path = %path.display(), error = %source, "ignoring a damaged file");
+                Ok(None)
+            }
+            other => other,
+        }
+    }
+
+    /// Reads a file that must never stop a start. `None` if it cannot be used for any reason, which is logged, or if it is
+    /// the hidden remainder of an interrupted write.
+    #[must_use]
+    fn read_file_or_warn(path: &Path) -> Option<Self> {
+        if path.file_name()?.as_encoded_bytes().starts_with(b".") {
+            return None;
+        }
+        Self::read_file(path).unwrap_or_else(|error| {
+            let error = io::Error::from(error);
+            tracing::warn!(path = %path.display(), %error, "ignoring a file that cannot be used");
+            None
+        })
+    }
+
+    /// Like [`Self::write_file`], and first creates the directory if it is missing.
+    ///
+    /// # Errors
+    /// If the file system fails.
+    fn write_file_and_directory(&self, path: &Path) -> io::Result<()> {
+        if let Some(directory) = path.parent().filter(|directory| !directory.is_dir()) {
+            orlop_durable::create_dir_all(directory, 0o755)?;
+        }
+        Ok(self.write_file(path)?)
     }
 
     /// Replaces the file durably. An unchanged file is not written, so that a restart works on a full disk.
@@ -154,6 +254,49 @@ mod tests {
         std::fs::write(&path, r#"{"format": 3, "count": "another shape"}"#).unwrap();
         let error = Example::read_file_if_intact(&path).unwrap_err();
         assert!(matches!(error, RecordError::NewerFormat { found: 3, supported: 2, .. }), "{error}");
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Versioned {
+        a: u32,
+    }
+
+    impl Record for Versioned {
+        const FORMAT: u32 = 1;
+        const MEMBER: Member = Member::Version;
+    }
+
+    #[test]
+    fn the_number_may_be_named_version() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("new/note");
+        Versioned { a: 2 }.write_file_and_directory(&path).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), r#"{"a":2,"version":1}"#);
+
+        let read = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            Versioned::read_file_if_readable(&path).map(|found| found.is_some())
+        };
+        assert!(read(r#"{"a":2}"#).unwrap());
+        for damaged in ["", "\0\0\0\0", r#"{"vers"#, "{}", "null"] {
+            assert!(!read(damaged).unwrap(), "{damaged:?}");
+        }
+        assert!(matches!(read(r#"{"a":2,"version":2}"#), Err(RecordError::NewerFormat { found: 2, .. })));
+        assert_eq!(Versioned::read_file_or_warn(&path), None);
+        assert_eq!(Versioned::read_file_if_readable(dir.path()).unwrap(), None);
+    }
+
+    #[test]
+    fn bare_values_have_no_number() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("note");
+        Bare(vec!["example.com/gpu".to_owned()]).write_file(&path).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), r#"["example.com/gpu"]"#);
+        assert_eq!(Bare::<Vec<String>>::read_file_or_warn(&path).unwrap().0, ["example.com/gpu"]);
+
+        let staged = dir.path().join(".note.1-1.new");
+        std::fs::rename(&path, &staged).unwrap();
+        assert!(Bare::<Vec<String>>::read_file_or_warn(&staged).is_none());
     }
 
     #[test]

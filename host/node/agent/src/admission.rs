@@ -7,7 +7,6 @@ mod preemption;
 
 use crate::allocations::cpus::exclusive;
 use crate::allocations::memory::pinned;
-use crate::api::NODES;
 use crate::config::NodeConfig;
 use crate::devices::Devices;
 use crate::eviction::holds::Holds;
@@ -20,8 +19,10 @@ use crate::pod::resize::grows;
 use crate::qos::{QosClass, class_of};
 use crate::quantity::Resources;
 use crate::registry::Registry;
-use k8s_openapi::api::core::v1::{Node, Pod, Taint};
-use orlop_client::{ApiClient, Cache, ResourceRef};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{Api, ApiClient, Cache};
+use orlop_types::core::v1::{Node, Pod, Taint};
+use orlop_types::prelude::*;
 use predicates::{AdmissionFailure, Host, admission_failures, tolerates};
 use preemption::{Candidate, victims};
 use std::sync::Arc;
@@ -117,6 +118,13 @@ fn check_capacity(registry: &Registry, allocatable: &Resources, uid: &str, pod: 
     lacks(&others).map_or(ResizeDecision::Fits, |failure| ResizeDecision::Deferred(failure.message()))
 }
 
+/// A Node that cannot be decoded must not make the node reject its pods, so it counts as one that is not known yet.
+fn decode_node(node: &Object) -> Option<Node> {
+    Node::decode(node)
+        .inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "admitting pods without their Node"))
+        .ok()
+}
+
 /// Another pod on this node, which may hold resources that a new pod needs.
 struct OtherPod {
     handle: Arc<Handle>,
@@ -176,13 +184,13 @@ impl Admitter {
             let _ = tokio::time::timeout(TIMEOUT, self.node.synced()).await;
         }
         let others = self.others();
-        let mut node = self.node.get("", &config.node_name).and_then(|n| n.parse::<Node>().ok());
+        let mut node = self.node.get("", &config.node_name).and_then(|node| decode_node(&node));
         let mut found = self.admission_failures(pod, is_static, node.as_ref(), &others);
         if !found.is_empty() && node.is_some() {
             // The cache may not yet have a label that was added just before the pod.
-            let at = ResourceRef::new(&NODES, "", &config.node_name);
-            if let Ok(Ok(fresh)) = tokio::time::timeout(TIMEOUT, self.client.get(at)).await {
-                node = fresh.parse().ok().or(node);
+            let nodes = Api::<Node>::all(&*self.client).undecoded().with_timeout(TIMEOUT);
+            if let Ok(fresh) = nodes.get(&config.node_name).await {
+                node = decode_node(&fresh).or(node);
                 found = self.admission_failures(pod, is_static, node.as_ref(), &others);
             }
         }

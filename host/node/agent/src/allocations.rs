@@ -19,10 +19,11 @@ use crate::pod::handle::Failure;
 use crate::registry::Registry;
 use confined::Confinement;
 use cpus::Topology;
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use memory::Amounts;
 use numa::NumaSet;
 use orlop_container::cri::{ContainerConfig, USERS};
+use orlop_record::{Member, Record};
+use orlop_types::core::v1::{Pod, PodSpec};
 use parking_lot::{Mutex, MutexGuard};
 use plan::Planner;
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,11 @@ struct PodAllocation {
     /// By container name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     confined: BTreeMap<String, Confinement>,
+}
+
+impl Record for PodAllocation {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 /// The allocation of one container. It is kept across restarts.
@@ -143,7 +149,10 @@ impl Allocations {
     ) -> Self {
         let pods = config.root_dir.join("pods");
         let allocation = |pod: fs::DirEntry| {
-            Some((pod.file_name().into_string().ok()?, crate::state_file::read(&pod.path().join(FILE))?))
+            Some((
+                pod.file_name().into_string().ok()?,
+                PodAllocation::read_file_or_warn(&pod.path().join(FILE))?,
+            ))
         };
         let allocations =
             fs::read_dir(&pods).into_iter().flatten().flatten().filter_map(allocation).collect();
@@ -184,7 +193,8 @@ impl Allocations {
         allocation: PodAllocation,
     ) -> Result<(), AllocationError> {
         let file = self.pods.join(uid).join(FILE);
-        crate::state_file::write(&file, &allocation)
+        allocation
+            .write_file_and_directory(&file)
             .map_err(|source| AllocationError::Write { path: file, source })?;
         allocations.insert(uid.to_owned(), allocation);
         Ok(())
@@ -299,7 +309,7 @@ mod tests {
     #[test]
     fn format_1_is_read() {
         let text = r#"{"users":1879048192,"containers":{"c":{"before":false,"beside":true,"cpus":[2],"devices":{"a.b/c":["0"]}}}}"#;
-        let allocation: PodAllocation = crate::state_file::tests::parse(text).unwrap();
+        let allocation = PodAllocation::decode(text.as_bytes(), FILE.as_ref()).unwrap();
         assert_eq!((allocation.users, allocation.containers["c"].cpus.len()), (Some(1_879_048_192), 1));
     }
 }

@@ -1,6 +1,6 @@
 //! The annotations with which a pod asks its node for more than its spec can express. Any tenant may set them.
 
-use k8s_openapi::api::core::v1::Pod;
+use orlop_types::core::v1::Pod;
 
 /// The containers get the node's binary.
 pub(crate) const MOUNT_CLIENT: &str = "orlop.dev/mount-client";

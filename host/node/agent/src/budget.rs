@@ -3,7 +3,7 @@
 //! A small spec can describe a huge result: variables refer to each other, and one ConfigMap can be used many times.
 //! Such results are charged to a [`Budget`] before they are allocated.
 
-use k8s_openapi::api::core::v1::PodSpec;
+use orlop_types::core::v1::PodSpec;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Linux's `MAX_ARG_STRLEN`: the limit of one argument or `NAME=value`, with its terminating NUL.

@@ -15,9 +15,9 @@ use crate::logs::rotate::LogRotation;
 use crate::volumes::in_use::VolumesInUse;
 use cpu_set::CpuSet;
 use ipnet::Ipv4Net;
-use k8s_openapi::api::core::v1::Taint;
 use manifest_url::ManifestUrl;
 use numa::Numa;
+use orlop_types::core::v1::Taint;
 use rustls::pki_types::CertificateDer;
 use shutdown::Shutdown;
 use std::collections::BTreeMap;
@@ -233,11 +233,6 @@ impl NodeConfig {
             log_rotation: LogRotation::default(),
             image_collection: ImageCollection::default(),
         }
-    }
-
-    /// Returns the directory of the checkpoint, which allows a start without an API server.
-    pub(crate) fn checkpoint_dir(&self) -> PathBuf {
-        self.root_dir.join(crate::checkpoint::DIRECTORY)
     }
 
     /// A directory on `nodefs`, the file system of `emptyDir` volumes.

@@ -10,14 +10,14 @@ pub(crate) mod error;
 pub(crate) mod wire;
 
 pub(crate) use drivers::Driver;
+use orlop_record::{Member, Record};
+use orlop_types::core::v1::Node;
 
-use crate::api::NODES;
 use crate::config::NodeConfig;
 use crate::objects::FIRST_READ_TIMEOUT;
-use crate::{api, state_file};
 use error::{CsiError, ReleaseError};
 use orlop_apimachinery::ErrorChain;
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, ApiClient, Patch};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -44,6 +44,11 @@ pub(crate) struct Publication {
     pub(crate) published_in: String,
 }
 
+impl Record for Publication {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
+}
+
 /// The registered drivers and their publications.
 pub(crate) struct Csi {
     config: Arc<NodeConfig>,
@@ -67,11 +72,11 @@ pub(crate) fn digest(text: &str) -> String {
 pub(crate) fn unmount_all(root_dir: &Path) -> std::io::Result<()> {
     let mut mounts = BTreeSet::new();
     for file in fs::read_dir(root_dir.join("csi")).into_iter().flatten().flatten() {
-        let Some(used) = state_file::read::<Publication>(&file.path()) else { continue };
+        let Some(used) = Publication::read_file_or_warn(&file.path()) else { continue };
         mounts.extend([used.target.clone(), used.staging.clone()]);
 
         // Recorded first, so that a container never gets the empty mount point.
-        state_file::write(&file.path(), &Publication { published_in: String::new(), ..used })?;
+        Publication { published_in: String::new(), ..used }.write_file_and_directory(&file.path())?;
     }
 
     mounts.retain(|path| !path.is_empty());
@@ -102,7 +107,7 @@ impl Csi {
             .into_iter()
             .flatten()
             .flatten()
-            .filter_map(|file| state_file::read::<Publication>(&file.path()));
+            .filter_map(|file| Publication::read_file_or_warn(&file.path()));
         let uses = Mutex::new(uses.map(|used| (used.target.clone(), used)).collect());
         let boot = crate::host_facts::system_info("", "").boot_id;
         Self { config, client, boot, drivers: Mutex::default(), uses, locks: Mutex::default(), reported }
@@ -149,7 +154,7 @@ impl Csi {
     }
 
     pub(crate) fn record(&self, used: &Publication) -> Result<(), CsiError> {
-        state_file::write(&self.file(used), used).map_err(CsiError::Record)?;
+        used.write_file_and_directory(&self.file(used)).map_err(CsiError::Record)?;
         self.uses.lock().insert(used.target.clone(), used.clone());
         Ok(())
     }
@@ -161,8 +166,9 @@ impl Csi {
         let now: BTreeSet<String> =
             self.uses.lock().values().filter(|used| used.is_attached).map(name).collect();
         if reported.take().as_ref() != Some(&now) {
-            let at = ResourceRef::new(&NODES, "", &self.config.node_name).subresource("status");
-            api::patch(self.client.as_ref(), at, &json!({"status": {"volumesInUse": now}})).await?;
+            let nodes = Api::<Node>::all(&*self.client).with_timeout(FIRST_READ_TIMEOUT);
+            let patch = Patch::strategic(json!({"status": {"volumesInUse": now}}));
+            nodes.patch_status(&self.config.node_name, patch).await?;
         }
         *reported = Some(now);
         Ok(())
@@ -277,5 +283,15 @@ mod tests {
         assert!(!teardown::is_mount(&target).unwrap() && !teardown::is_mount(&staging).unwrap());
         assert!(load().published(&used.target).is_none());
         assert_eq!(load().uses.lock().len(), 1, "the driver is still to release it");
+    }
+
+    #[test]
+    fn format_1_is_read_with_and_without_its_number() {
+        let used = r#""pod":"u","driver":"d","handle":"h","target":"/t","staging":"","is_attached":true,
+            "republishes":false,"published_in":"boot""#;
+        for (version, is_read) in [("", true), (r#""version":1,"#, true), (r#""version":2,"#, false)] {
+            let text = format!("{{{version}{used}}}");
+            assert_eq!(Publication::decode(text.as_bytes(), "note".as_ref()).is_ok(), is_read, "{version}");
+        }
     }
 }

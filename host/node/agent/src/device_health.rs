@@ -5,8 +5,8 @@ use crate::devices::Devices;
 use crate::dra::Dra;
 use crate::dra::health::Health;
 use crate::pod::model::spec_of;
-use k8s_openapi::api::core::v1::{Container, Pod, PodStatus, ResourceHealth, ResourceStatus};
 use orlop_apimachinery::resources::is_native;
+use orlop_types::core::v1::{Container, Pod, PodStatus, ResourceHealth, ResourceStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -12,6 +12,7 @@ use orlop_container::cdi::ANNOTATION_PREFIX;
 use orlop_container::cri::{self, ContainerConfig};
 use orlop_container::nvidia::VISIBLE_DEVICES;
 use orlop_grpc::{Client, Reply, Status, describe};
+use orlop_record::{Bare, Record};
 use parking_lot::Mutex;
 use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -104,7 +105,7 @@ pub(crate) struct Devices {
 impl Devices {
     pub(crate) fn load(root: &Path, registry: Arc<Registry>) -> Arc<Self> {
         let file = root.join("devices.json");
-        let known: Vec<String> = crate::state_file::read(&file).unwrap_or_default();
+        let Bare(known) = Bare::<Vec<String>>::read_file_or_warn(&file).unwrap_or_default();
         Arc::new(Self {
             file,
             resources: Mutex::new(known.into_iter().map(|name| (name, None)).collect()),
@@ -166,7 +167,8 @@ impl Devices {
         }
         let mut resources = self.resources.lock();
         resources.entry(resource.clone()).or_default();
-        crate::state_file::write(&self.file, &resources.keys().collect::<Vec<_>>())
+        Bare(resources.keys().cloned().collect::<Vec<_>>())
+            .write_file_and_directory(&self.file)
             .map_err(DeviceError::Save)?;
         let (this, name) = (self.clone(), resource.clone());
         let watch = tokio::spawn(async move {

@@ -11,23 +11,57 @@ pub(crate) mod references;
 pub(crate) mod slices;
 pub(crate) mod wire;
 
-use crate::api;
+use crate::objects::FIRST_READ_TIMEOUT;
 use checkpoint::{AllocatedDevice, Checkpoint, Claim};
 use drivers::Drivers;
 use error::DraError;
-use k8s_openapi::api::core::v1::{Container, Pod};
-use orlop_apimachinery::{Gvr, json};
-use orlop_client::ApiClient;
+use orlop_client::{Api, ApiClient};
+use orlop_types::core::v1::{Container, Pod};
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
+use orlop_types::resource::v1::ResourceClaimConsumerReference;
+use orlop_types::resources::RESOURCE_CLAIMS;
+use orlop_types::{kind, nullable};
 use parking_lot::Mutex;
 use references::{ClaimReference, ClaimUse};
 use serde::Deserialize;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-static RESOURCE_CLAIMS: Gvr = Gvr::new("resource.k8s.io", "v1", "resourceclaims");
+/// A ResourceClaim without the status of its devices, which drivers write and the node does not need.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ReservedClaim {
+    metadata: ObjectMeta,
+    #[serde(deserialize_with = "nullable")]
+    status: Reservation,
+}
+
+kind!(ReservedClaim, RESOURCE_CLAIMS, metadata);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Reservation {
+    allocation: Option<Allocation>,
+    #[serde(deserialize_with = "nullable")]
+    reserved_for: Vec<ResourceClaimConsumerReference>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Allocation {
+    #[serde(deserialize_with = "nullable")]
+    devices: AllocatedDevices,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct AllocatedDevices {
+    #[serde(deserialize_with = "nullable")]
+    results: Vec<AllocatedDevice>,
+}
 
 /// Prepares the claims of this node's pods.
 pub(crate) struct Dra {
@@ -74,11 +108,11 @@ impl Dra {
         let mut claims = Vec::new();
         for reference in references::of_pod(pod)? {
             if self.prepared(pod, uid, reference.name).is_none() {
+                let api = Api::namespaced(&*self.client, namespace_of(pod)).with_timeout(FIRST_READ_TIMEOUT);
+                let fetched = api.get(reference.name).await;
                 let object =
-                    api::get(self.client.as_ref(), &RESOURCE_CLAIMS, namespace_of(pod), reference.name)
-                        .await
-                        .map_err(|source| DraError::Fetch { claim: reference.name.to_owned(), source })?;
-                let claim = admit(pod, uid, reference, &object.to_value())?;
+                    fetched.map_err(|source| DraError::Fetch { claim: reference.name.to_owned(), source })?;
+                let claim = admit(pod, uid, reference, object)?;
                 claim.drivers().into_iter().try_for_each(|name| self.drivers.get(name).map(drop))?;
                 claims.push(claim);
             }
@@ -168,24 +202,32 @@ impl Dra {
 }
 
 /// Checks that the pod may use a ResourceClaim, and returns the claim's record.
-fn admit(pod: &Pod, uid: &str, reference: ClaimReference<'_>, object: &Value) -> Result<Claim, DraError> {
-    let (claim, pod_name) = (reference.name.to_owned(), pod.metadata.name.clone().unwrap_or_default());
-    let (meta, status) = (&object["metadata"], &object["status"]);
-    let claim_uid = json::key::text(meta, "uid").to_owned();
-    let is_owner = |owner: &Value| owner["uid"] == uid && owner["controller"] == true;
-    if reference.is_generated && !json::items(&meta["ownerReferences"]).any(is_owner) {
+fn admit(
+    pod: &Pod,
+    uid: &str,
+    reference: ClaimReference<'_>,
+    object: ReservedClaim,
+) -> Result<Claim, DraError> {
+    let claim = reference.name.to_owned();
+    let claim_uid = object.uid().to_owned();
+    let pod_name = pod.name().to_owned();
+
+    let is_owner =
+        object.owner_references().iter().any(|owner| owner.uid == uid && owner.controller == Some(true));
+    if reference.is_generated && !is_owner {
         return Err(DraError::NotOwner { namespace: namespace_of(pod).to_owned(), claim, pod: pod_name });
     }
-    if status["allocation"].is_null() || !json::items(&status["reservedFor"]).any(|user| user["uid"] == uid) {
+
+    let is_reserved = object.status.reserved_for.iter().any(|user| user.uid == uid);
+    let Some(allocation) = object.status.allocation.filter(|_| is_reserved) else {
         return Err(DraError::NotReserved { pod: pod_name, pod_uid: uid.to_owned(), claim, claim_uid });
-    }
-    let allocation = Option::<Vec<AllocatedDevice>>::deserialize(&status["allocation"]["devices"]["results"])
-        .map_err(|source| DraError::Decode { claim: claim.clone(), source })?;
+    };
+
     Ok(Claim {
         namespace: namespace_of(pod).to_owned(),
         name: claim,
         uid: claim_uid,
-        allocation: allocation.unwrap_or_default(),
+        allocation: allocation.devices.results,
         pods: [(uid.to_owned(), pod_name)].into(),
         prepared_in: None,
         devices: Vec::new(),

@@ -2,9 +2,9 @@
 
 use crate::pod::model::Role;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use orlop_client::write::Reference;
 use orlop_client::{ApiClient, EventRecorder, EventSource, Occurrence};
+use orlop_types::core::v1::Pod;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

@@ -29,6 +29,7 @@ use holds::Holds;
 use orlop_apimachinery::ErrorChain;
 use orlop_container::Runtime;
 use orlop_container::cri::{LinuxContainerResources, PodSandboxStats};
+use orlop_record::{Bare, Record};
 use parking_lot::Mutex;
 use rule::Shortage;
 use std::cmp::Reverse;
@@ -101,7 +102,7 @@ impl Evictor {
             0 => -1,
             reserved => self.memory_capacity - reserved,
         };
-        if let Err(error) = crate::state_file::write(&file, &limit) {
+        if let Err(error) = Bare(limit).write_file_and_directory(&file) {
             tracing::warn!(%error, "cannot save the memory limit of the pods' cgroup");
         }
         let limited = self

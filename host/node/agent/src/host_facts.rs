@@ -1,9 +1,9 @@
 //! Reads the host's capacity, identity and resource usage.
 
-use k8s_openapi::api::core::v1::NodeSystemInfo;
 use nix::sys::statvfs::statvfs;
 use orlop_container::cgroups::Cgroups;
 use orlop_container::cri::{CpuUsage, MemoryUsage};
+use orlop_types::core::v1::NodeSystemInfo;
 use std::fs;
 use std::path::Path;
 

@@ -3,7 +3,7 @@
 use crate::pod::ephemeral::all_containers;
 use crate::qos;
 use crate::quantity::{bytes_of, whole};
-use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
+use orlop_types::core::v1::{Container, PodSpec, ResourceRequirements};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;

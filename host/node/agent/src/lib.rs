@@ -5,16 +5,14 @@
 //! function decides. Everything is level-triggered: after a crash, the agent adopts the running containers and restarts
 //! nothing.
 //!
-//! If the API server is unreachable, even at startup, pods keep running with their last known spec.
+//! If the API server is unreachable, even at startup, pods keep running with their [`last_known`] spec.
 //!
 //! Each part is a struct that holds only its own dependencies. `node/wiring.rs` connects them.
 
 mod admission;
 mod allocations;
 mod annotations;
-mod api;
 mod budget;
-mod checkpoint;
 mod client_files;
 mod config;
 mod container;
@@ -31,6 +29,7 @@ mod histogram;
 mod host_facts;
 mod huge_pages;
 mod images;
+pub mod last_known;
 mod logs;
 mod node;
 mod node_facts;
@@ -47,7 +46,6 @@ mod registry;
 mod rpc;
 mod server;
 mod shutdown;
-mod state_file;
 mod static_pods;
 #[cfg(test)]
 mod tests;

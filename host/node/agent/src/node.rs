@@ -3,7 +3,7 @@
 mod wiring;
 
 use crate::config::NodeConfig;
-use orlop_client::ApiClient;
+use orlop_client::{ApiClient, Persistence};
 use orlop_container::{Runtime, RuntimeError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,13 +74,21 @@ pub struct Node {
     config: Arc<NodeConfig>,
     client: Arc<dyn ApiClient>,
     runtime: Arc<dyn Runtime>,
+    persistence: Persistence,
 }
 
 impl Node {
     /// Creates an agent without starting it.
     #[must_use]
     pub fn new(config: NodeConfig, client: Arc<dyn ApiClient>, runtime: Arc<dyn Runtime>) -> Self {
-        Self { config: Arc::new(config), client, runtime }
+        Self { config: Arc::new(config), client, runtime, persistence: Persistence::default() }
+    }
+
+    /// Saves the objects that the next start needs if no API server is reachable. The caller must save all
+    /// Services there, as the node's shared informers do.
+    #[must_use]
+    pub fn with_persistence(self, persistence: Persistence) -> Self {
+        Self { persistence, ..self }
     }
 
     /// Runs until `cancel`. Containers keep running afterwards, but all tasks of the agent have ended when this

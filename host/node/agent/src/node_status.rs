@@ -11,12 +11,12 @@ use crate::eviction::thresholds::Signal;
 use crate::host_facts::Capacity;
 use crate::quantity::{Resources, from_bytes, from_millis};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1 as core;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use orlop_apimachinery::ErrorChain;
 use orlop_container::RuntimeError;
 use orlop_container::cri::{Image, NETWORK_READY, RUNTIME_READY, RuntimeFeatures, RuntimeStatus};
+use orlop_types::QuantityText as Quantity;
+use orlop_types::core::v1 as core;
+use orlop_types::meta::v1::Time;
 use std::collections::BTreeMap;
 
 /// At most this many images are listed, the largest first, as upstream.

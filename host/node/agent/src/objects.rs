@@ -1,11 +1,12 @@
 //! Caches the ConfigMaps and Secrets that pods on this node refer to. Each object has its own watch for as long as a
 //! pod refers to it.
 
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, Cache, Informer, ListOptions};
+use orlop_apimachinery::Object;
+use orlop_client::{ApiClient, Cache, Informer};
+use orlop_types::core::v1::{ConfigMap, Secret};
+use orlop_types::resources::{CONFIG_MAPS, SECRETS};
+use orlop_types::{Decode, DecodeError};
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 use std::any::Any;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -14,9 +15,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::container::env::{Names, Sources};
-
-const CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-const SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 /// How long the first read of an object may take.
 pub(crate) const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,13 +26,8 @@ pub(crate) const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) enum ObjectError {
     #[error("failed to sync {kind} cache: timed out waiting for the condition")]
     NotSynced { kind: &'static str },
-    #[error("{kind} \"{name}\"")]
-    Invalid {
-        kind: &'static str,
-        name: String,
-        #[source]
-        source: serde_json::Error,
-    },
+    #[error(transparent)]
+    Invalid(#[from] DecodeError),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -59,7 +52,9 @@ pub(crate) type OnChange = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// The cache of ConfigMaps and Secrets.
 pub(crate) struct Objects {
-    client: Arc<dyn ApiClient>,
+    /// Saves the ConfigMaps for a start without an API server.
+    config_map_client: Arc<dyn ApiClient>,
+    secret_client: Arc<dyn ApiClient>,
     entries: Mutex<HashMap<Key, Entry>>,
     on_change: OnChange,
     tasks: TaskTracker,
@@ -68,12 +63,20 @@ pub(crate) struct Objects {
 
 impl Objects {
     pub(crate) fn new(
-        client: Arc<dyn ApiClient>,
+        config_map_client: Arc<dyn ApiClient>,
+        secret_client: Arc<dyn ApiClient>,
         on_change: OnChange,
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> Self {
-        Self { client, entries: Mutex::new(HashMap::new()), on_change, tasks, cancel }
+        Self {
+            config_map_client,
+            secret_client,
+            entries: Mutex::new(HashMap::new()),
+            on_change,
+            tasks,
+            cancel,
+        }
     }
 
     fn watch(&self, kind: Kind, namespace: &str, name: &str, uid: &str) -> Cache {
@@ -83,24 +86,21 @@ impl Objects {
             entry.pods.lock().insert(uid.into());
             return entry.cache.clone();
         }
-        let gvr = match kind {
-            Kind::ConfigMap => CONFIG_MAPS,
-            Kind::Secret => SECRETS,
+        let (client, gvr) = match kind {
+            Kind::ConfigMap => (&self.config_map_client, &CONFIG_MAPS),
+            Kind::Secret => (&self.secret_client, &SECRETS),
         };
-        let options = ListOptions {
-            namespace: namespace.to_owned(),
-            field_selector: format!("metadata.name={name}"),
-            ..ListOptions::default()
-        };
+        let options = crate::last_known::named(namespace, name);
         let pods = Arc::new(Mutex::new(HashSet::from([uid.into()])));
         let stop = self.cancel.child_token();
         let (users, on_change) = (pods.clone(), self.on_change.clone());
-        let informer = Informer::new(self.client.clone(), gvr, options).with_handler(Box::new(move |_| {
-            let users: Vec<Box<str>> = users.lock().iter().cloned().collect();
-            for uid in users {
-                on_change(&uid);
-            }
-        }));
+        let informer =
+            Informer::new(client.clone(), gvr.clone(), options).with_handler(Box::new(move |_| {
+                let users: Vec<Box<str>> = users.lock().iter().cloned().collect();
+                for uid in users {
+                    on_change(&uid);
+                }
+            }));
         let (cache, run) = informer.start(stop.clone());
         self.tasks.spawn(run);
         entries.insert(key, Entry { cache: cache.clone(), stop, pods, parsed: None });
@@ -125,11 +125,7 @@ impl Objects {
         }
     }
 
-    fn parse<T: DeserializeOwned + Send + Sync + 'static>(
-        &self,
-        kind: Kind,
-        object: &Object,
-    ) -> serde_json::Result<Arc<T>> {
+    fn parse<T: Decode>(&self, kind: Kind, object: &Object) -> Result<Arc<T>, DecodeError> {
         let (key, version) =
             ((kind, object.namespace().into(), object.name().into()), object.meta().resource_version);
         let known = self.entries.lock().get(&key).and_then(|entry| entry.parsed.clone());
@@ -138,7 +134,7 @@ impl Objects {
         {
             return Ok(shared);
         }
-        let parsed = Arc::new(object.parse::<T>()?);
+        let parsed = Arc::new(T::decode(object)?);
         if let Some(entry) = self.entries.lock().get_mut(&key) {
             entry.parsed = Some((version, Arc::<T>::downgrade(&parsed)));
         }
@@ -172,25 +168,15 @@ impl Objects {
             names.secrets.iter().map(|name| self.get(Kind::Secret, namespace, name, uid, timeout)),
         );
         let (maps, secrets) = futures::future::join(maps, secrets).await;
+
         let mut sources = Sources::default();
         for (name, object) in names.config_maps.iter().zip(maps) {
-            let parsed = match object? {
-                Some(o) => Some(self.parse::<ConfigMap>(Kind::ConfigMap, &o).map_err(|source| {
-                    ObjectError::Invalid { kind: "configmap", name: name.clone(), source }
-                })?),
-                None => None,
-            };
-            sources.config_maps.insert(name.clone(), parsed);
+            let parsed = object?.map(|object| self.parse::<ConfigMap>(Kind::ConfigMap, &object));
+            sources.config_maps.insert(name.clone(), parsed.transpose()?);
         }
         for (name, object) in names.secrets.iter().zip(secrets) {
-            let parsed =
-                match object? {
-                    Some(o) => Some(self.parse::<Secret>(Kind::Secret, &o).map_err(|source| {
-                        ObjectError::Invalid { kind: "secret", name: name.clone(), source }
-                    })?),
-                    None => None,
-                };
-            sources.secrets.insert(name.clone(), parsed);
+            let parsed = object?.map(|object| self.parse::<Secret>(Kind::Secret, &object));
+            sources.secrets.insert(name.clone(), parsed.transpose()?);
         }
         Ok(sources)
     }

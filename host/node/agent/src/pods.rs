@@ -3,12 +3,10 @@
 //! The sources (the API and the static pod manifests) put keys on a queue. Each key is reconciled with the current
 //! state of the sources, so nothing depends on the order or number of notifications.
 //!
-//! While the API server is unreachable, the last known pods apply. After a start without it, they come from the
-//! [`Checkpoint`].
+//! While the API server is unreachable, the last known pods apply. After a start without it, they are those that
+//! the previous process has saved.
 
 use crate::admission::{Admitter, Rejection};
-use crate::api::{PODS, delete_pod};
-use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
 use crate::dra::Dra;
 use crate::events::{Severity, Subject};
@@ -21,13 +19,13 @@ use crate::pod::worker::{RecoveredPod, Worker, WorkerDeps};
 use crate::registry::Registry;
 use crate::static_pods::{self, StaticPod};
 use crate::{logs, volumes};
-use bytes::Bytes;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use orlop_apimachinery::Object;
-use orlop_client::{ApiClient, ApiError, Cache, Delta, ResourceRef, WriteOptions};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{Api, ApiClient, ApiError, Cache, DeleteOptions, Delta};
 use orlop_container::cri::{ContainerFilter, PodSandboxFilter, PodSandboxState};
 use orlop_container::{Runtime, RuntimeError};
+use orlop_types::core::v1::{Container, Pod, PodSpec};
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -38,7 +36,7 @@ use tokio_util::task::TaskTracker;
 
 pub(crate) mod runtime_events;
 
-/// How long a starting agent waits for the API server before it runs the checkpointed pods.
+/// How long a starting agent waits for the API server before it runs the saved pods.
 const API_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a deferred admission is retried.
@@ -100,8 +98,6 @@ pub(crate) struct Pods {
     pub(crate) cache: Cache,
 
     pub(crate) statics: Statics,
-    /// Saves the pods in `cache` for the next start.
-    pub(crate) checkpoint: Arc<Checkpoint>,
     /// The UID of the Node object, which owns the mirror pods. Empty until the node is registered.
     pub(crate) node_uid: watch::Receiver<String>,
     pub(crate) tasks: TaskTracker,
@@ -114,10 +110,8 @@ pub(crate) struct Pods {
 pub(crate) struct SyncState {
     /// The pods that the runtime had when the agent started and that have no worker yet, by UID.
     recovered: HashMap<Box<str>, Recovered>,
-    /// The pods from the checkpoint, which are used until the API server responds.
-    checkpointed: HashMap<PodKey, Arc<Object>>,
-    /// The UID and resource version of each pod in the checkpoint.
-    recorded: HashMap<PodKey, (Box<str>, u64)>,
+    /// The saved pods, which are used until the API server responds.
+    saved: HashMap<PodKey, Arc<Object>>,
     /// Pods that have had a worker. This keeps a pod from running again while finalizers hold its object.
     done: HashMap<Box<str>, PodKey>,
     /// Pods whose admission is deferred.
@@ -134,7 +128,7 @@ struct Recovered {
     namespace: String,
     name: String,
     grace: Option<i64>,
-    /// The pod in the checkpoint.
+    /// The saved pod.
     last_known: Option<Arc<Object>>,
     runtime_state: RecoveredPod,
 }
@@ -147,14 +141,12 @@ enum Fate {
 }
 
 impl Pods {
-    /// Loads the pods that exist in the runtime and in the checkpoint.
-    pub(crate) async fn recover(&mut self) -> Result<(), RuntimeError> {
-        let checkpoint = self.checkpoint.clone();
-        for pod in tokio::task::spawn_blocking(move || checkpoint.pods()).await.unwrap_or_default() {
-            let key = (pod.namespace().into(), pod.name().into());
-            self.state.recorded.insert(key.clone(), (pod.uid().into(), pod.meta().resource_version));
-            self.state.checkpointed.insert(key, pod);
+    /// Loads the pods that exist in the runtime, and the `saved` ones.
+    pub(crate) async fn recover(&mut self, saved: &[Arc<Object>]) -> Result<(), RuntimeError> {
+        for pod in saved {
+            self.state.saved.insert((pod.namespace().into(), pod.name().into()), pod.clone());
         }
+
         let runtime = &self.runtime;
         for sandbox in runtime.list_pod_sandbox(PodSandboxFilter::default()).await? {
             let status = match runtime.pod_sandbox_status(&sandbox.id).await {
@@ -196,7 +188,7 @@ impl Pods {
             found.grace = grace.or(found.grace);
             found.runtime_state.containers.push((name, instance));
         }
-        for pod in self.state.checkpointed.values() {
+        for pod in self.state.saved.values() {
             if let Some(found) = self.state.recovered.get_mut(pod.uid()) {
                 found.last_known = Some(pod.clone());
             }
@@ -221,7 +213,7 @@ impl Pods {
                     std::future::pending::<()>().await;
                 }
             };
-            let waits = !self.state.is_offline && !self.state.swept && !self.state.checkpointed.is_empty();
+            let waits = !self.state.is_offline && !self.state.swept && !self.state.saved.is_empty();
             let mut keys = tokio::select! {
                 () = cancel.cancelled() => return,
                 keys = queue.take() => keys,
@@ -234,10 +226,10 @@ impl Pods {
                     self.static_keys()
                 }
                 () = api_wait.as_mut(), if waits => {
-                    let pods = self.state.checkpointed.len();
+                    let pods = self.state.saved.len();
                     tracing::warn!(pods, "no API server has responded yet, continuing with the checkpointed pods");
                     self.state.is_offline = true;
-                    self.state.checkpointed.keys().cloned().collect()
+                    self.state.saved.keys().cloned().collect()
                 }
             };
             // Any event may have freed resources.
@@ -280,29 +272,14 @@ impl Pods {
         keys
     }
 
-    /// Returns a pod from the API cache, or from the checkpoint while offline.
+    /// Returns a pod from the API cache, or a saved one while offline.
     fn api_pod(&mut self, key: &PodKey) -> Option<(Arc<Pod>, ApiObject)> {
         if self.cache.resource_version() == 0 {
-            let checkpointed = self.state.checkpointed.get(key).filter(|_| self.state.is_offline);
-            return checkpointed.and_then(|object| parse(object));
-        }
-        let object = self.cache.get(&key.0, &key.1);
-        let recorded = self.state.recorded.get(key).map(|(uid, version)| (uid.as_ref(), *version));
-        let now = object.as_ref().map(|o| (o.uid(), o.meta().resource_version));
-        if recorded != now {
-            if let Some((uid, _)) = recorded.filter(|(uid, _)| now.is_none_or(|(now, _)| now != *uid)) {
-                self.checkpoint.remove(uid);
-            }
-            match &object {
-                Some(pod) => {
-                    self.checkpoint.put_pod(pod);
-                    self.state.recorded.insert(key.clone(), (pod.uid().into(), pod.meta().resource_version));
-                }
-                None => drop(self.state.recorded.remove(key)),
-            }
+            let saved = self.state.saved.get(key).filter(|_| self.state.is_offline);
+            return saved.and_then(|object| parse(object));
         }
 
-        let object = object?;
+        let object = self.cache.get(&key.0, &key.1)?;
         let parsed = parse(&object);
         if parsed.is_none() {
             let pod = Pod { metadata: metadata(&key.0, &key.1, object.uid()), ..Pod::default() };
@@ -420,7 +397,7 @@ impl Pods {
     ) -> Option<ApiObject> {
         if let Some((pod, side)) = api {
             let current = is_mirror(&pod)
-                && annotation(&pod, static_pods::MIRROR) == Some(&static_pod.uid)
+                && pod.annotation(static_pods::MIRROR) == Some(&static_pod.uid)
                 && pod.metadata.deletion_timestamp.is_none();
             if current {
                 return Some(side);
@@ -442,8 +419,7 @@ impl Pods {
             return None;
         }
         let body = static_pods::mirror_of(static_pod, &self.config.node_name, &node_uid);
-        let at = ResourceRef::new(&PODS, &key.0, "");
-        match self.client.create(at, Bytes::from(body.to_string()), &WriteOptions::default()).await {
+        match Api::<Pod>::namespaced(&*self.client, &key.0).create(&body).await {
             Ok(object) => {
                 self.state.mirror_failures.remove(key);
                 parse(&object).map(|(_, side)| side)
@@ -485,11 +461,10 @@ impl Pods {
 
     /// Once both sources have been read, removes the pods in the runtime and on disk that neither source has.
     async fn sweep(&mut self) {
-        self.state.checkpointed.clear();
         let mut keys: HashSet<PodKey> =
             self.cache.list().iter().map(|o| (o.namespace().into(), o.name().into())).collect();
-        // Include the checkpointed pods, so that those deleted from the API terminate.
-        keys.extend(self.state.recorded.keys().cloned());
+        // Include the saved pods, so that those deleted from the API terminate.
+        keys.extend(std::mem::take(&mut self.state.saved).into_keys());
         for key in keys {
             self.reconcile(&key).await;
         }
@@ -532,7 +507,7 @@ impl Pods {
                 }),
                 status: None,
             };
-            // Only the checkpoint has its hooks, and tells its sidecars from its other containers.
+            // Only the saved pod has its hooks, and tells its sidecars from its other containers.
             let last_known = found.last_known.as_deref().and_then(parse);
             let update = Update { pod: last_known.map_or_else(|| Arc::new(pod), |(pod, _)| pod), api: None };
             self.spawn(&uid, false, update, found.runtime_state, Fate::Orphaned);
@@ -555,11 +530,7 @@ impl Pods {
     /// Removes the pod directories that a crash has left behind.
     async fn sweep_directories(&self, in_api: &HashSet<String>) {
         let config = &self.config;
-        let directories = [
-            (config.root_dir.join("pods"), false),
-            (config.checkpoint_dir(), false),
-            (config.log_dir.clone(), true),
-        ];
+        let directories = [(config.root_dir.join("pods"), false), (config.log_dir.clone(), true)];
         for (dir, of_uid) in directories {
             let Ok(mut entries) = tokio::fs::read_dir(&dir).await else { continue };
             while let Ok(Some(entry)) = entries.next_entry().await {
@@ -578,6 +549,20 @@ impl Pods {
     }
 }
 
+/// Deletes a pod without a grace period. It is not an error if the pod is gone or has another UID.
+pub(crate) async fn delete_pod(
+    client: &dyn ApiClient,
+    namespace: &str,
+    name: &str,
+    uid: &str,
+) -> Result<(), ApiError> {
+    let options = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::if_uid(uid) };
+    match Api::<Pod>::namespaced(client, namespace).delete_with(name, &options).await {
+        Err(error) if error.is_conflict() => Ok(()),
+        other => other.map(drop),
+    }
+}
+
 fn metadata(namespace: &str, name: &str, uid: &str) -> ObjectMeta {
     ObjectMeta {
         name: Some(name.to_owned()),
@@ -592,25 +577,20 @@ fn key_of(pod: &Pod) -> PodKey {
     (meta.namespace.as_deref().unwrap_or_default().into(), meta.name.as_deref().unwrap_or_default().into())
 }
 
-fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
-    pod.metadata.annotations.as_ref()?.get(name).map(String::as_str)
-}
-
 fn is_mirror(pod: &Pod) -> bool {
-    annotation(pod, static_pods::MIRROR).is_some()
+    pod.annotation(static_pods::MIRROR).is_some()
 }
 
 fn parse(object: &Object) -> Option<(Arc<Pod>, ApiObject)> {
-    let mut pod: Pod = match object.parse() {
+    let mut pod = match Pod::decode(object) {
         Ok(pod) => pod,
         Err(error) => {
-            tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot decode a pod");
+            tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(&error), "cannot decode a pod");
             return None;
         }
     };
     let status = pod.status.take().unwrap_or_default();
     pod.status = crate::dra::references::in_status(&status);
-    pod.metadata.managed_fields = None;
     let side =
         ApiObject { uid: object.uid().to_owned(), resource_version: object.meta().resource_version, status };
     Some((Arc::new(pod), side))

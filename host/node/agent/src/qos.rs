@@ -4,9 +4,9 @@
 //! `k8s.io/component-helpers/resource`.
 
 use crate::quantity::{Resources, bytes_of, cpu_millis, milli};
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 pub(crate) use orlop_apimachinery::resources::QosClass;
 use orlop_apimachinery::resources::{self, Amount};
+use orlop_types::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 
 /// CFS period in microseconds.
 pub(crate) const CPU_PERIOD: i64 = 100_000;

@@ -1,7 +1,7 @@
 //! Converts between the API's quantities and integers, rounding up. The parser is that of `orlop_apimachinery`.
 
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_apimachinery::quantity::Quantity as Parsed;
+use orlop_types::QuantityText as Quantity;
 use std::collections::BTreeMap;
 
 /// Resource list of a container or node.

@@ -40,7 +40,7 @@ impl Registry {
     pub(crate) fn put_for_tests(
         &self,
         uid: &str,
-        pod: Arc<k8s_openapi::api::core::v1::Pod>,
+        pod: Arc<orlop_types::core::v1::Pod>,
         container: &str,
         id: &str,
     ) {
@@ -90,7 +90,7 @@ mod tests {
     fn a_deleted_pod_that_still_runs_does_not_stand_in_for_its_successor() {
         let registry = Registry::default();
         let pod = json!({"metadata": {"namespace": "default", "name": "p"}});
-        let pod: Arc<k8s_openapi::api::core::v1::Pod> = Arc::new(serde_json::from_value(pod).unwrap());
+        let pod: Arc<orlop_types::core::v1::Pod> = Arc::new(serde_json::from_value(pod).unwrap());
 
         registry.put_for_tests("old", pod.clone(), "c", "id");
         assert!(registry.find("default", "p", Some("new")).is_none());

@@ -12,9 +12,11 @@ use crate::events::{Recorder, Severity, Subject};
 use crate::logs::follow::Watch;
 use crate::pod::model::{PodKey, spec_of};
 use directory::Directory;
-use k8s_openapi::api::core::v1::{Pod, Toleration};
 use orlop_apimachinery::names::{dns1123_label, dns1123_subdomain};
 use orlop_policy_file::truncation::Truncated;
+use orlop_types::core::v1::{Pod, Toleration};
+use orlop_types::meta::v1::OwnerReference;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
@@ -121,15 +123,19 @@ pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Man
     let of_metadata = |field: &str| value["metadata"][field].as_str().filter(|text| !text.is_empty());
     let full = format!("{}-{}", of_metadata("name").ok_or(ManifestError::NoName)?, node.to_lowercase());
     let namespace = of_metadata("namespace").unwrap_or("default").to_owned();
-    value["metadata"]["name"] = json!(full);
-    if value["metadata"]["namespace"].is_null() || value["metadata"]["namespace"] == "" {
-        value["metadata"]["namespace"] = json!(namespace);
+
+    // The manifest stays JSON until it is validated, which reports its unknown fields.
+    let metadata = &mut value["metadata"];
+    metadata["name"] = json!(full);
+    let written = &mut metadata["namespace"];
+    if written.is_null() || *written == "" {
+        *written = json!(namespace);
     }
     if let Some(spec) = value.get_mut("spec").and_then(Value::as_object_mut) {
         spec.insert("nodeName".to_owned(), json!(node));
     }
     let warnings = (config.validate_pod)(&mut value).map_err(ManifestError::Rejected)?;
-    let mut pod: Pod = serde_json::from_value(value).map_err(ManifestError::Decode)?;
+    let mut pod = Pod::from_manifest(&value).map_err(ManifestError::Decode)?;
     // The names are used in paths.
     if let Some(error) = dns1123_label(&namespace).first().or(dns1123_subdomain(&full).first()) {
         return Err(ManifestError::InvalidName { namespace, name: full, detail: error.to_string() });
@@ -206,21 +212,25 @@ fn check(pod: &Pod) -> Result<(), ManifestError> {
 
 /// The mirror of a static pod, to be created in the API.
 pub(crate) fn mirror_of(static_pod: &StaticPod, node: &str, node_uid: &str) -> Value {
-    let mut value = serde_json::to_value(static_pod.pod.as_ref()).unwrap_or_default();
-    value["apiVersion"] = json!("v1");
-    value["kind"] = json!("Pod");
-    let meta = &mut value["metadata"];
-    if let Some(fields) = meta.as_object_mut() {
-        fields.remove("uid");
-    }
-    meta["annotations"][MIRROR] = json!(static_pod.uid);
-    meta["annotations"][SEEN] = json!(jiff::Timestamp::now().to_string());
+    let mut mirror = Pod::clone(&static_pod.pod);
+    let metadata = &mut mirror.metadata;
+    metadata.uid = None;
+
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.insert(MIRROR.to_owned(), static_pod.uid.to_string());
+    annotations.insert(SEEN.to_owned(), jiff::Timestamp::now().to_string());
+
     if !node_uid.is_empty() {
-        meta["ownerReferences"] = json!([
-            {"apiVersion": "v1", "kind": "Node", "name": node, "uid": node_uid, "controller": true}
-        ]);
+        metadata.owner_references = Some(vec![OwnerReference {
+            api_version: "v1".to_owned(),
+            kind: "Node".to_owned(),
+            name: node.to_owned(),
+            uid: node_uid.to_owned(),
+            controller: Some(true),
+            block_owner_deletion: None,
+        }]);
     }
-    value
+    json!(mirror)
 }
 
 /// How long a file must stay absent. Some editors rename a file before they write it again.

@@ -16,16 +16,15 @@ mod shutdown;
 mod volumes;
 
 use crate::{Node, NodeConfig};
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
+use orlop_apimachinery::Object;
+use orlop_client::{ApiClient, DeleteOptions, ListOptions, Persistence, ResourceRef};
 use orlop_testkit::StrategicApi;
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::*;
 use runtime::FakeRuntime;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-
-pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// A node under test. It stops when it is dropped.
 pub(crate) struct Cluster {
@@ -46,7 +45,7 @@ impl Cluster {
         std::fs::create_dir_all(dir.path().join("manifests")).unwrap();
         let api = MemoryApi::new();
         api.put(
-            &Gvr::new("", "v1", "services"),
+            &SERVICES,
             json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "kubernetes", "namespace": "default"},
                    "spec": {"clusterIP": "10.96.0.1", "ports": [{"name": "https", "port": 443}]}}),
         )
@@ -58,9 +57,23 @@ impl Cluster {
         Arc::new(StrategicApi(self.api.clone()))
     }
 
+    fn persistence(&self, cancel: CancellationToken) -> Persistence {
+        Persistence::new(self.config.root_dir.join("last-known"), None, "boot", cancel)
+    }
+
+    /// The pods that an agent would find on disk.
+    pub(crate) fn saved_pods(&self) -> Vec<Arc<Object>> {
+        crate::last_known::pods(&self.persistence(CancellationToken::new()), &self.config.node_name)
+    }
+
     pub(crate) fn start(&mut self) {
         let cancel = CancellationToken::new();
-        let node = Node::new(self.config.clone(), self.client(), Arc::new(self.runtime.clone()));
+        let persistence = self.persistence(cancel.clone());
+        // In a real node, the shared informers save them.
+        persistence.import(&SERVICES, &ListOptions::default(), self.api.peek_all(&SERVICES));
+
+        let node = Node::new(self.config.clone(), self.client(), Arc::new(self.runtime.clone()))
+            .with_persistence(persistence);
         let token = cancel.clone();
         let task = tokio::spawn(async move { node.run(token).await.unwrap() });
         self.agent = Some((cancel, task));
@@ -119,7 +132,7 @@ impl Cluster {
     }
 
     pub(crate) fn events(&self) -> Vec<(String, String)> {
-        let events = self.api.peek_all(&Gvr::new("", "v1", "events"));
+        let events = self.api.peek_all(&EVENTS);
         let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
         events.iter().map(|e| e.to_value()).map(|e| (text(&e["reason"]), text(&e["message"]))).collect()
     }

@@ -1,19 +1,17 @@
 //! Service account tokens that are bound to a pod. They are cached for 80% of their lifetime.
 
-use crate::api::is_permanent;
-use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
-use orlop_apimachinery::{ErrorChain, Gvr};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_apimachinery::ErrorChain;
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::core::v1::ServiceAccount;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::json;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-
-pub(crate) static SERVICE_ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
 
 /// The timeout of a token request if there is an old token to fall back on.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,7 +48,7 @@ pub(crate) enum TokenError {
 impl TokenError {
     /// Returns whether the API server rejected the request, as opposed to being unavailable.
     fn is_rejection(&self) -> bool {
-        matches!(self, Self::Api(error) if is_permanent(error))
+        matches!(self, Self::Api(error) if !error.is_transient())
     }
 }
 
@@ -61,8 +59,8 @@ pub(crate) struct Tokens {
 }
 
 #[derive(Deserialize)]
-struct TokenResponse {
-    status: TokenStatus,
+struct TokenResponse<S> {
+    status: S,
 }
 
 #[derive(Deserialize)]
@@ -70,6 +68,20 @@ struct TokenResponse {
 struct TokenStatus {
     token: String,
     expiration_timestamp: Timestamp,
+}
+
+/// Creates a TokenRequest for a ServiceAccount, and returns its status.
+pub(crate) async fn request_token<S: DeserializeOwned>(
+    client: &dyn ApiClient,
+    namespace: &str,
+    account: &str,
+    spec: Value,
+) -> Result<S, TokenError> {
+    let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
+    let response = Api::<ServiceAccount>::namespaced(client, namespace)
+        .create_subresource(account, "token", &body)
+        .await?;
+    Ok(response.parse::<TokenResponse<S>>().map_err(TokenError::Malformed)?.status)
 }
 
 impl Tokens {
@@ -118,19 +130,17 @@ impl Tokens {
         if !key.audience.is_empty() {
             spec["audiences"] = json!([key.audience]);
         }
-        let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
-        let at =
-            ResourceRef::new(&SERVICE_ACCOUNTS, &key.namespace, &key.service_account).subresource("token");
-        let object = self.client.create(at, Bytes::from(body.to_string()), &WriteOptions::default()).await?;
-        let response: TokenResponse = object.parse().map_err(TokenError::Malformed)?;
-        let expires_at = response.status.expiration_timestamp;
+        let status: TokenStatus =
+            request_token(&*self.client, &key.namespace, &key.service_account, spec).await?;
+
+        let expires_at = status.expiration_timestamp;
         let life = expires_at.duration_since(now);
         // Refresh at 80% of the lifetime, and after a day at the latest. The jitter keeps the pods of a node from all
         // refreshing at once.
         let wait = (life * 4 / 5).min(SignedDuration::from_hours(24)).as_secs();
         let wait = wait - rand::random_range(0..=10.min(wait.max(0)));
         let refresh_at = now.saturating_add(SignedDuration::from_secs(wait)).unwrap_or(now);
-        let token: Arc<str> = response.status.token.into();
+        let token: Arc<str> = status.token.into();
         let cached = Cached { token: token.clone(), refresh_at, expires_at };
         self.cache.lock().insert(key.clone(), cached);
         Ok(token)

@@ -9,20 +9,18 @@
     reason = "a failed unwrap is a failed test"
 )]
 
-use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
 use orlop_container::cri::{ContainerFilter, PodSandboxFilter};
 use orlop_container::{ImageService, RuncConfig, RuncRuntime, Runtime, cleanup_all};
 use orlop_node::{Node, NodeConfig};
 use orlop_testkit::{MemoryApi, StrategicApi, eventually};
+use orlop_types::resources::{CONFIG_MAPS, EVENTS, LEASES, PODS};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-static PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// Builds the shim, unless the environment names one.
 fn shim() -> PathBuf {
@@ -149,7 +147,7 @@ impl TestNode {
 
     async fn until(&self, name: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let result = eventually(what, || holds(&self.pod(name))).await;
-        let events = self.api.peek_all(&Gvr::new("", "v1", "events"));
+        let events = self.api.peek_all(&EVENTS);
         let events: Vec<String> = events.iter().map(|e| e.to_value()["message"].to_string()).collect();
         assert!(result.is_ok(), "{what}: {:#}\n{events:#?}", self.pod(name)["status"]);
         self.pod(name)
@@ -210,7 +208,7 @@ async fn pods_on_real_containers() {
     m.runtime().import_image(archive).await.unwrap();
     m.api
         .put(
-            &Gvr::new("", "v1", "configmaps"),
+            &CONFIG_MAPS,
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m", "namespace": "default"}, "data": {"a": "one"}}),
         )
         .unwrap();
@@ -269,12 +267,9 @@ async fn pods_on_real_containers() {
     // The agent and the driver restart. No container restarts, and Ready does not flap.
     m.stop().await;
     m.start().await;
-    eventually("the node is back", || {
-        let lease = Gvr::new("coordination.k8s.io", "v1", "leases");
-        m.api.peek(&lease, "kube-node-lease", "node-a").is_some()
-    })
-    .await
-    .unwrap();
+    eventually("the node is back", || m.api.peek(&LEASES, "kube-node-lease", "node-a").is_some())
+        .await
+        .unwrap();
     let job =
         m.create("job", json!({"restartPolicy": "Never", "containers": [sh("j", "echo done; exit 3")]}));
     m.until("job", "the job has failed", |p| p["status"]["phase"] == "Failed").await;

@@ -35,7 +35,7 @@ struct State {
     records: Records,
     /// Whether the initial lists are in `records`.
     complete: bool,
-    /// The records from the checkpoint, which are used until `records` is complete.
+    /// The records of the saved objects, which are used until `records` is complete.
     remembered: Option<Records>,
 }
 

@@ -3,6 +3,9 @@
 use crate::names;
 use hickory_proto::rr::Name;
 use orlop_apimachinery::{ErrorChain, Object};
+use orlop_types::prelude::*;
+use orlop_types::resources::{ENDPOINT_SLICES, SERVICES};
+use orlop_types::{DecodeError, kind};
 use serde::Deserialize;
 use std::net::IpAddr;
 
@@ -96,11 +99,14 @@ impl Slice {
 
 // === API object shapes ===
 
+/// The fields of a Service that its records depend on.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct RawService {
     spec: RawSpec,
 }
+
+kind!(RawService, SERVICES);
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
@@ -123,6 +129,9 @@ struct RawPort {
     port: Option<u16>,
 }
 
+kind!(RawSlice, ENDPOINT_SLICES);
+
+/// The fields of an EndpointSlice that its records depend on.
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
 struct RawSlice {
@@ -158,13 +167,13 @@ fn ports(raw: Vec<RawPort>) -> Box<[Port]> {
     raw.into_iter().filter_map(port).collect()
 }
 
-fn unreadable(object: &Object, error: &serde_json::Error) {
+fn unreadable(object: &Object, error: &DecodeError) {
     tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(error), "cannot parse an object; it gets no DNS records");
 }
 
 /// Parses a Service. Returns `None` if it has no records yet.
 pub(crate) fn service(object: &Object) -> Option<Service> {
-    let spec = match object.parse::<RawService>() {
+    let spec = match RawService::decode(object) {
         Ok(raw) => raw.spec,
         Err(error) => {
             unreadable(object, &error);
@@ -195,7 +204,7 @@ pub(crate) fn service_of(slice: &Object) -> Option<&str> {
 
 /// Parses an EndpointSlice, omitting endpoints that are not ready.
 pub(crate) fn slice(object: &Object) -> Slice {
-    let raw: RawSlice = match object.parse() {
+    let raw = match RawSlice::decode(object) {
         Ok(raw) => raw,
         Err(error) => {
             unreadable(object, &error);

@@ -1,20 +1,20 @@
 //! Keeps DNS working for a node's pods while the node's process is stopped or has been killed.
 //!
 //! The node gives copies of its sockets to a shell, which waits for the end of a pipe and then executes the standby.
-//! The sockets never close, so queries wait in the kernel meanwhile. The standby answers from the checkpoint, and
+//! The sockets never close, so queries wait in the kernel meanwhile. The standby answers from the saved objects, and
 //! forwards other names.
 //!
 //! A token in a file names the current standby. The next node binds the same address with `SO_REUSEPORT` before it
 //! replaces the token, so some process always listens. Removing the file ends the standby.
 
 use crate::server::Sockets;
-use crate::{Config, Dns, DomainError};
+use crate::{Config, Dns, DomainError, SavedObjects};
 use nix::sys::socket::{Shutdown, shutdown};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::net::SocketAddrV4;
 use std::os::fd::{AsFd, AsRawFd};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, io};
@@ -36,6 +36,8 @@ const DRAIN: Duration = Duration::from_secs(3);
 pub struct Standby {
     /// The program and arguments that call [`run_standby`].
     pub command: Vec<OsString>,
+    /// Where the standby finds the saved objects.
+    pub saved_objects: PathBuf,
     /// The file that holds the token. It need not survive a reboot.
     pub token_file: PathBuf,
     /// A Unix socket that accepts connections while a node runs.
@@ -50,7 +52,8 @@ struct Instructions {
     domain: String,
     networks: Vec<String>,
     resolv_conf: PathBuf,
-    checkpoint: PathBuf,
+    #[serde(rename = "checkpoint")]
+    saved_objects: PathBuf,
     token: String,
     token_file: PathBuf,
     node_socket: PathBuf,
@@ -82,7 +85,7 @@ impl Standby {
                 true => PathBuf::new(),
                 false => std::path::absolute(&config.resolv_conf)?,
             },
-            checkpoint: config.checkpoint.clone(),
+            saved_objects: self.saved_objects.clone(),
             token: format!("{:016x}", rand::random::<u64>()),
             token_file: self.token_file.clone(),
             node_socket: self.node_socket.clone(),
@@ -130,23 +133,21 @@ impl Instructions {
             domain: self.domain.clone(),
             networks: self.networks.iter().map(|network| network.parse().ok()).collect::<Option<_>>()?,
             resolv_conf: self.resolv_conf.clone(),
-            checkpoint: self.checkpoint.clone(),
         })
-    }
-
-    fn checkpoint_time(&self) -> Option<std::time::SystemTime> {
-        fs::metadata(&self.checkpoint).and_then(|file| file.modified()).ok()
     }
 }
 
-/// Serves on the sockets that are standard output and standard error, until a node runs again or is reset.
+/// Serves on the sockets that are standard output and standard error, until a node runs again or is reset. `load`
+/// reads the objects at [`Standby::saved_objects`].
 ///
 /// # Errors
 /// [`StandbyError`]
-pub async fn run_standby() -> Result<(), StandbyError> {
+pub async fn run_standby(load: fn(&Path) -> Option<SavedObjects>) -> Result<(), StandbyError> {
     let instructions = Instructions::from_environment().ok_or(StandbyError::Instructions)?;
-    let mut loaded = instructions.checkpoint_time();
     let dns = Dns::new(instructions.config().ok_or(StandbyError::Instructions)?)?;
+    if let Some(saved) = load(&instructions.saved_objects) {
+        dns.restore(saved);
+    }
     let sockets = inherited_sockets().map_err(StandbyError::Sockets)?;
 
     let watch = async {
@@ -164,11 +165,6 @@ pub async fn run_standby() -> Result<(), StandbyError> {
                 return End::Dismissed;
             }
 
-            // A node that stops cleanly writes its last checkpoint while the standby starts.
-            let written = instructions.checkpoint_time();
-            if std::mem::replace(&mut loaded, written) != written {
-                dns.load_checkpoint();
-            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };

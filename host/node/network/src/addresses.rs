@@ -4,7 +4,6 @@
 //! The file is created before the pod's interface and removed after it. A file without an interface is therefore a free
 //! address.
 
-use crate::checkpoint;
 use crate::cidr::PodAddresses;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
@@ -89,9 +88,6 @@ impl Addresses {
         let mut by_pod = BTreeMap::new();
         for file in fs::read_dir(directory)? {
             let file = file?;
-            if file.file_name() == checkpoint::FILE {
-                continue;
-            }
             let read = || {
                 let address: Ipv4Addr = file.file_name().to_str()?.parse().ok()?;
                 std::iter::once(&cidr).chain(former).find_map(|range| range.pod_index(address))?;
@@ -233,18 +229,12 @@ mod tests {
         let (old, new): (Ipv4Net, Ipv4Net) = ("10.9.9.0/29".parse().unwrap(), "10.9.8.0/29".parse().unwrap());
         let mut a = Addresses::load(directory.path(), old, &[]).unwrap();
         let first = a.take("a").unwrap().unwrap();
-        checkpoint::save(directory.path(), old).unwrap();
         a.move_to(new);
         assert_eq!(a.take("a").unwrap(), Some(first));
         assert_eq!(a.take("b").unwrap(), Some(new.pod_address(0)));
         assert_eq!(a.moved().collect::<Vec<_>>(), [(first, "a")]);
         let a = Addresses::load(directory.path(), new, &[old]).unwrap();
         assert_eq!((a.of("a"), a.of("b"), a.next), (Some(first), Some(new.pod_address(0)), 1));
-        assert_eq!(
-            checkpoint::pod_cidr(directory.path()),
-            Some(old),
-            "the checkpoint is not a lease and is kept"
-        );
         let a = Addresses::load(directory.path(), new, &[]).unwrap();
         assert_eq!(a.of("a"), None);
     }
@@ -255,12 +245,8 @@ mod tests {
         let lease =
             r#"{"version":1,"pod":"a","hostPorts":[{"protocol":"TCP","hostPort":80,"containerPort":8080}]}"#;
         fs::write(directory.path().join("10.9.8.3"), lease).unwrap();
-        fs::write(directory.path().join(checkpoint::FILE), r#"{"version":1,"podCIDR":"10.9.8.0/29"}"#)
-            .unwrap();
-        let cidr = checkpoint::pod_cidr(directory.path()).unwrap();
+        let cidr = "10.9.8.0/29".parse().unwrap();
         let addresses = Addresses::load(directory.path(), cidr, &[]).unwrap();
         assert_eq!(addresses.lease("a").unwrap().host_ports[0].container_port, 8080);
-        fs::write(directory.path().join(checkpoint::FILE), "").unwrap();
-        assert_eq!(checkpoint::pod_cidr(directory.path()), None);
     }
 }

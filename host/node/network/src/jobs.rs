@@ -4,7 +4,7 @@ use crate::peer::{Peer, Reachability};
 use crate::routing::Mode;
 use crate::wireguard::{self, WireGuardStatus};
 use crate::worker::Worker;
-use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, fib, io, links, rules, vxlan};
+use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, fib, io, links, rules, vxlan};
 use futures::StreamExt;
 use futures::channel::mpsc::UnboundedReceiver;
 use orlop_apimachinery::ErrorChain;
@@ -162,8 +162,7 @@ async fn run(
     known: &Published,
     ready: oneshot::Sender<Result<(), NetworkError>>,
 ) {
-    let checkpoint = || checkpoint::pod_cidr(&config.state);
-    let mut worker = match open(config, handle, known, config.pod_cidr.or_else(checkpoint)).await {
+    let mut worker = match open(config, handle, known, config.pod_cidr).await {
         Ok(worker) => worker,
         Err(error) => return drop(ready.send(Err(error))),
     };

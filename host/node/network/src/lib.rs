@@ -15,7 +15,6 @@
 
 mod addresses;
 pub mod announce;
-mod checkpoint;
 mod cidr;
 mod fib;
 mod jobs;
@@ -37,7 +36,7 @@ pub use cidr::{CidrError, PodAddresses, parse_cidr, usable_cidr};
 pub use ipnet::Ipv4Net;
 pub use links::LinkError;
 pub use orlop_netfilter::{AddressMapping, Embedding, NetfilterError};
-pub use peer::{Peer, PeerError, Reachability};
+pub use peer::{Peer, PeerError, Reachability, pod_cidr};
 pub use route_controller::RouteController;
 pub use routing::{Mode, UnknownMode};
 pub use vxlan::Vxlan;
@@ -59,8 +58,8 @@ const POD_CIDR_WAIT: Duration = Duration::from_secs(2);
 pub struct Config {
     /// Name of the bridge; at most 15 characters.
     pub bridge: String,
-    /// This node's podCIDR. `None` uses the previous one. If the node never had one, pods wait until
-    /// [`RouteController`] finds it in the Node object.
+    /// This node's podCIDR, or the one that it last had. With `None`, pods wait until [`RouteController`] finds it in the
+    /// Node object.
     pub pod_cidr: Option<Ipv4Net>,
     /// The networks that pods reach without masquerading: the cluster CIDRs. Other nodes are reachable only if their
     /// podCIDRs are inside one. [`Network::set_cluster_cidrs`] replaces them.

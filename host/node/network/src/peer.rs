@@ -5,6 +5,9 @@ use crate::wireguard::PublicKey;
 use ipnet::Ipv4Net;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::node_network::{BEHIND_NAT, CONTROL_PLANE, UNREACHABLE, WIREGUARD_KEY};
+use orlop_types::kind;
+use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
 use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -92,6 +95,9 @@ pub enum PeerError {
     },
 }
 
+kind!(RawNode, NODES);
+
+/// The fields of a Node that routes depend on.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct RawNode {
@@ -128,9 +134,10 @@ struct RawAddress {
 }
 
 fn read(node: &Object) -> Result<RawNode, PeerError> {
-    let unreadable =
-        |e: serde_json::Error| PeerError::Unreadable { node: node.name().to_owned(), message: e.to_string() };
-    node.parse().map_err(unreadable)
+    RawNode::decode(node).map_err(|error| PeerError::Unreadable {
+        node: node.name().to_owned(),
+        message: std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default(),
+    })
 }
 
 fn networks(node: &Object, spec: RawSpec) -> Result<Vec<Ipv4Net>, PeerError> {
@@ -150,7 +157,7 @@ fn networks(node: &Object, spec: RawSpec) -> Result<Vec<Ipv4Net>, PeerError> {
 ///
 /// # Errors
 /// [`PeerError`]
-pub(crate) fn pod_cidr(node: &Object) -> Result<Option<Ipv4Net>, PeerError> {
+pub fn pod_cidr(node: &Object) -> Result<Option<Ipv4Net>, PeerError> {
     Ok(networks(node, read(node)?.spec)?.first().copied())
 }
 

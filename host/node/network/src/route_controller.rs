@@ -5,8 +5,9 @@
 
 use crate::peer::{self, Peer, Reachability};
 use crate::{Ipv4Net, Mode, Network, NetworkError, wireguard};
-use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
+use orlop_types::resources::NODES;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,8 +15,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-pub(crate) const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 /// How long to wait for more changes before applying them.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -100,7 +99,7 @@ impl RouteController {
             }
             false => "spec.podCIDR,spec.podCIDRs,status.addresses",
         };
-        let informer = Informer::new(self.client.clone(), NODES, which)
+        let informer = Informer::new(self.client.clone(), NODES.clone(), which)
             // Every node watches all others, so heartbeat traffic would grow quadratically with the cluster.
             .with_fields_of_interest(fields)
             .with_handler(Box::new(move |delta| note(delta, &own, &changes, &changed)));

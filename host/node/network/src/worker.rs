@@ -10,7 +10,7 @@ use crate::links::{self, Bridge, LinkError, pod as interface};
 use crate::routing::{Local, Mode};
 use crate::rules::{self, Networks};
 use crate::wireguard::{self, WireGuardStatus};
-use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, io, sysctl, vxlan};
+use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, io, sysctl, vxlan};
 use backend::Backend;
 use orlop_apimachinery::ErrorChain;
 use orlop_netfilter::{AddressMapping, Family, NetfilterError, OwnedRules, UdpTargets, delete_stale_flows};
@@ -125,7 +125,6 @@ impl Worker {
             links::remove(&handle, stray).await?;
         }
         let backend = Backend::open(&config, &handle, local, mtu, status).await?;
-        checkpoint::save(&config.state, cidr).map_err(io(&config.state))?;
         let owned = AddressMapping::all(config.ipv6)
             .map(|mapping| (mapping, rules::owned(mapping.family())))
             .collect();

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use orlop_record::{Member, Record};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -27,10 +28,7 @@ use super::space::{Reserve, SpaceLimit};
 use super::unpack::unpack_within;
 use crate::cri::Image;
 use crate::error::RuntimeError;
-use crate::{record, tree};
-
-/// Version of `index.json`.
-const INDEX_VERSION: u32 = 1;
+use crate::tree;
 
 /// An image's entry in the index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -110,8 +108,12 @@ impl ImageRecord {
 
 #[derive(Serialize, Deserialize)]
 struct IndexFile {
-    version: u32,
     images: Vec<Arc<ImageRecord>>,
+}
+
+impl Record for IndexFile {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 #[derive(Default)]
@@ -193,7 +195,7 @@ impl ImageStore {
             let directory = root.join(directory);
             orlop_durable::create_dir_all(&directory, 0o755).map_err(fail(&directory))?;
         }
-        let index: Option<IndexFile> = record::load(&root.join("index.json"), INDEX_VERSION)?;
+        let index = IndexFile::read_file_if_readable(&root.join("index.json"))?;
         let store = Self {
             root: root.to_owned(),
             state: Arc::default(),
@@ -467,10 +469,8 @@ impl ImageStore {
     }
 
     fn save(&self, images: BTreeMap<String, Arc<ImageRecord>>) -> Result<(), RuntimeError> {
-        let index = IndexFile { version: INDEX_VERSION, images: images.values().cloned().collect() };
-        let bytes =
-            serde_json::to_vec_pretty(&index).map_err(|e| RuntimeError::json("encode the image index", e))?;
-        replace(&self.root.join("index.json"), &bytes)?;
+        let index = IndexFile { images: images.values().cloned().collect() };
+        index.write_file(&self.root.join("index.json"))?;
         self.state.lock().images = images;
         Ok(())
     }

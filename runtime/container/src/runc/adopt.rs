@@ -5,9 +5,10 @@ use std::collections::HashMap;
 use std::fs;
 use std::sync::Arc;
 
+use orlop_record::Record;
 use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, STARTED_FILE, VERSION as PROTOCOL};
 
-use super::records::{ContainerRecord, SandboxRecord, VERSION, directories_in, load};
+use super::records::{ContainerRecord, SandboxRecord, directories_in};
 use super::{Container, Inner, Phase, Sandbox, blocking, container, sandbox, shim};
 use crate::error::RuntimeError;
 
@@ -121,7 +122,7 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
     ids.sort();
     ids.dedup();
     for id in ids {
-        match load::<SandboxRecord>(&inner.directories.sandbox_record(&id))? {
+        match SandboxRecord::read_file_if_readable(&inner.directories.sandbox_record(&id))? {
             Some(record) => {
                 known.insert(id);
                 sandboxes.push(record);
@@ -131,7 +132,7 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
     }
     let (mut containers, mut strays) = (Vec::new(), Vec::new());
     for id in directories_in(&inner.directories.root.join("containers"))? {
-        match load::<ContainerRecord>(&inner.directories.container_record(&id))? {
+        match ContainerRecord::read_file_if_readable(&inner.directories.container_record(&id))? {
             Some(record) if known.contains(&record.sandbox_id) => containers.push(record),
             other => strays.push((other.map(|record| record.cgroup), id)),
         }
@@ -170,7 +171,6 @@ fn find_cgroup(inner: &Inner, id: &str, sandboxes: &[SandboxRecord]) -> String {
 /// Builds a minimal record for removing a sandbox of which only the directories were created.
 fn minimal_record(id: &str) -> SandboxRecord {
     SandboxRecord {
-        version: VERSION,
         id: id.to_owned(),
         config: crate::cri::PodSandboxConfig::default(),
         cgroup: String::new(),

@@ -1,8 +1,9 @@
 //! Removes everything that a driver created. Containers are killed, so callers stop them first.
 
+use orlop_record::Record;
 use std::path::Path;
 
-use super::records::{ContainerRecord, Directories, SandboxRecord, directories_in, load};
+use super::records::{ContainerRecord, Directories, SandboxRecord, directories_in};
 use super::{CGROUP_ROOT, mounts, sandbox};
 use crate::cgroups::Cgroups;
 use crate::error::RuntimeError;
@@ -103,14 +104,14 @@ pub fn kill_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
         sandbox::kill_shim(&directories.sandbox_run(&id));
     }
     for id in directories_in(&root.join("containers")).unwrap_or_default() {
-        if let Ok(Some(record)) = load::<ContainerRecord>(&directories.container_record(&id))
+        if let Ok(Some(record)) = ContainerRecord::read_file_if_readable(&directories.container_record(&id))
             && !record.cgroup.is_empty()
         {
             note(cgroups.remove(&record.cgroup));
         }
     }
     for id in directories_in(&root.join("sandboxes")).unwrap_or_default() {
-        if let Ok(Some(record)) = load::<SandboxRecord>(&directories.sandbox_record(&id))
+        if let Ok(Some(record)) = SandboxRecord::read_file_if_readable(&directories.sandbox_record(&id))
             && !record.cgroup.is_empty()
         {
             note(cgroups.remove(&record.cgroup));

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use orlop_record::Record;
 use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, STARTED_FILE};
 use serde_json::json;
 
-use super::records::{ContainerRecord, SandboxRecord, VERSION, save};
+use super::records::{ContainerRecord, SandboxRecord};
 use super::sandbox::KILL_TIMEOUT;
 use super::selinux::Labels;
 use super::users::{self, Mapped};
@@ -149,7 +150,6 @@ fn prepare(
     let stop_signal = signals::name(signals::number(signal)?);
     let resources = config.resources.clone();
     let record = ContainerRecord {
-        version: VERSION,
         id: id.to_owned(),
         sandbox_id: pod.id.clone(),
         config,
@@ -164,7 +164,7 @@ fn prepare(
         resources,
         start_error: None,
     };
-    save(&inner.directories.container_record(id), &record)?;
+    record.write_file(&inner.directories.container_record(id))?;
     Ok(Container::new(record, Phase::Created, lease))
 }
 
@@ -333,7 +333,7 @@ async fn fail_start(
     let saved = record.clone();
     blocking(move || {
         let directory = on_thread.directories.container(&saved.id);
-        save(&on_thread.directories.container_record(&saved.id), &saved)?;
+        saved.write_file(&on_thread.directories.container_record(&saved.id))?;
         let exit = Exit { code: START_ERROR, at: finished_at, oom: false };
         orlop_durable::write(directory.join(EXIT_FILE), exit.encode(), orlop_durable::PUBLIC)
             .map_err(|e| RuntimeError::io("record a failed start", e))?;
@@ -515,7 +515,7 @@ pub(crate) async fn update(
     let saved = record.clone();
     blocking(move || {
         on_thread.cgroups.apply(&saved.cgroup, &resources)?;
-        save(&on_thread.directories.container_record(&saved.id), &saved)
+        Ok(saved.write_file(&on_thread.directories.container_record(&saved.id))?)
     })
     .await?;
     *container.record.lock() = record;

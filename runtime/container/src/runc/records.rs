@@ -12,19 +12,15 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use serde::de::DeserializeOwned;
+use orlop_record::{Member, Record};
 use serde::{Deserialize, Serialize};
 
 use crate::cri::{ContainerConfig, ContainerUser, LinuxContainerResources, PodSandboxConfig};
 use crate::error::RuntimeError;
 
-/// Version of both records.
-pub(crate) const VERSION: u32 = 1;
-
 /// The record of a sandbox, written when it is ready. A directory without a record is incomplete and is removed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SandboxRecord {
-    pub(crate) version: u32,
     pub(crate) id: String,
     pub(crate) config: PodSandboxConfig,
     /// The pod's cgroup.
@@ -39,10 +35,14 @@ pub(crate) struct SandboxRecord {
     pub(crate) stopped: bool,
 }
 
+impl Record for SandboxRecord {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
+}
+
 /// The record of a container, written when it is created. A directory without a record is removed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ContainerRecord {
-    pub(crate) version: u32,
     pub(crate) id: String,
     pub(crate) sandbox_id: String,
     pub(crate) config: ContainerConfig,
@@ -62,6 +62,11 @@ pub(crate) struct ContainerRecord {
     pub(crate) resources: LinuxContainerResources,
     /// Why it could not be started.
     pub(crate) start_error: Option<String>,
+}
+
+impl Record for ContainerRecord {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 /// The driver's directory layout.
@@ -103,18 +108,6 @@ impl Directories {
     }
 }
 
-/// Replaces a record durably. It holds the container's environment, so only root may read it.
-pub(crate) fn save<T: Serialize>(path: &Path, record: &T) -> Result<(), RuntimeError> {
-    let bytes = serde_json::to_vec(record).map_err(|e| RuntimeError::json("encode a record", e))?;
-    orlop_durable::write(path, bytes, orlop_durable::PRIVATE)
-        .map_err(|e| RuntimeError::io(format!("write {}", path.display()), e))
-}
-
-/// Reads a record; `None` if it is missing or damaged.
-pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RuntimeError> {
-    crate::record::load(path, VERSION)
-}
-
 /// Returns the names of a directory's subdirectories, or an empty list if it does not exist.
 pub(crate) fn directories_in(path: &Path) -> Result<Vec<String>, RuntimeError> {
     let fail = |e: io::Error| RuntimeError::io(format!("list {}", path.display()), e);
@@ -141,8 +134,8 @@ mod tests {
     #[test]
     fn records_of_format_1_are_read() {
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-        let sandbox: SandboxRecord = load(&fixtures.join("sandbox-1.json")).unwrap().unwrap();
-        let container: ContainerRecord = load(&fixtures.join("container-1.json")).unwrap().unwrap();
+        let sandbox = SandboxRecord::read_file(&fixtures.join("sandbox-1.json")).unwrap().unwrap();
+        let container = ContainerRecord::read_file(&fixtures.join("container-1.json")).unwrap().unwrap();
         assert_eq!(container.sandbox_id, sandbox.id);
         assert!(container.cgroup.starts_with(&sandbox.cgroup));
     }

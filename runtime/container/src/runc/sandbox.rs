@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use orlop_record::Record;
 use orlop_shim::protocol::{EXIT_FILE, Exit, NETNS, Reply, Request};
 
-use super::records::{SandboxRecord, VERSION, save};
+use super::records::SandboxRecord;
 use super::shim::{self, Connection, Launch, ShimIds};
 use super::{Container, Inner, Phase, Sandbox, blocking, container, mounts, new_id, now};
 use crate::cri::{
@@ -110,7 +111,6 @@ pub(crate) async fn run(inner: &Arc<Inner>, config: PodSandboxConfig) -> Result<
         config.cgroup_parent.clone()
     };
     let mut record = SandboxRecord {
-        version: VERSION,
         id: id.clone(),
         config,
         cgroup,
@@ -164,7 +164,7 @@ async fn make(inner: &Arc<Inner>, record: &mut SandboxRecord) -> Result<Connecti
 
 async fn save_record(inner: &Inner, record: SandboxRecord) -> Result<(), RuntimeError> {
     let path = inner.directories.sandbox_record(&record.id);
-    blocking(move || save(&path, &record)).await
+    blocking(move || Ok(record.write_file(&path)?)).await
 }
 
 fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeError> {
@@ -183,7 +183,7 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
         create(&config.log_directory)?;
     }
     // From here on, we create resources that can be found only through the record.
-    save(&inner.directories.sandbox_record(&record.id), record)?;
+    record.write_file(&inner.directories.sandbox_record(&record.id))?;
     inner.cgroups.create(&record.cgroup)?;
     inner.cgroups.apply(&record.cgroup, &config.resources)?;
     let write = |name: &str, text: &[u8]| {

@@ -10,9 +10,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use orlop_record::Record;
 use orlop_shim::protocol::Request;
 
-use super::records::save;
 use super::{RuncRuntime, blocking, container, exec, facts, sandbox, shim, stats};
 use crate::cri::*;
 use crate::error::RuntimeError;
@@ -145,7 +145,7 @@ impl Runtime for RuncRuntime {
         let saved = record.clone();
         blocking(move || {
             inner.cgroups.apply(&saved.cgroup, &resources)?;
-            save(&inner.directories.sandbox_record(&saved.id), &saved)
+            Ok(saved.write_file(&inner.directories.sandbox_record(&saved.id))?)
         })
         .await?;
         *found.record.lock() = record;

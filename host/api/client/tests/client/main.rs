@@ -5,4 +5,5 @@ mod caches;
 mod events;
 mod https;
 mod lease;
+mod persistence;
 mod typed;

@@ -13,12 +13,13 @@ use crate::store_health::Reporter;
 use crate::{api_server, certificates, cloud, dashboard, embedded, migrations};
 use crate::{plugin_host, telemetry, user_cache};
 use anyhow::{Context, Result};
-use orlop_apimachinery::{Gvr, UserInfo};
+use orlop_apimachinery::UserInfo;
 use orlop_apiserver::{ApiServer, Config, TokenIssuers};
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, ApiClient};
 use orlop_doctor::notes::{Note, PolicyProblems};
 use orlop_pki::{Names, Pki};
 use orlop_plugin_manager::{ClusterConfig, Environment, PluginSystem};
+use orlop_types::core::v1::ServiceAccount;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -261,12 +262,11 @@ async fn report_problems(policies: PolicyFiles, data: PathBuf) {
 
 /// Pods are rejected until their ServiceAccount exists. Its controller may be disabled, so a timeout is not an error.
 async fn wait_for_service_account(client: &dyn ApiClient) {
-    static ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
     const POLL_INTERVAL: Duration = Duration::from_millis(5);
     const TIMEOUT: Duration = Duration::from_secs(30);
 
     let created = async {
-        while client.get(ResourceRef::new(&ACCOUNTS, "default", "default")).await.is_err() {
+        while Api::<ServiceAccount>::namespaced(client, "default").get("default").await.is_err() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };

@@ -1,9 +1,9 @@
 //! The flags for the labels and taints of a Node.
 
 use anyhow::{Context, Result, bail, ensure};
-use k8s_openapi::api::core::v1::Taint;
 use orlop_apimachinery::names::{label_value, qualified_name};
 use orlop_apimachinery::node_labels;
+use orlop_types::core::v1::Taint;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct RegistrationArgs {

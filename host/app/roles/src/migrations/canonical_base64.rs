@@ -7,18 +7,21 @@ use orlop_apimachinery::Gvr;
 use orlop_apiserver::ApiServer;
 use orlop_client::ApiError;
 use orlop_registry::{Resource, schemas};
+use orlop_types::resources::{
+    API_SERVICES, CONFIG_MAPS, CUSTOM_RESOURCE_DEFINITIONS, MUTATING_WEBHOOK_CONFIGURATIONS,
+    VALIDATING_WEBHOOK_CONFIGURATIONS,
+};
 use serde_json::Value;
 
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static WITH_CA_BUNDLE: [Gvr; 4] = [
-    Gvr::new("apiregistration.k8s.io", "v1", "apiservices"),
-    Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions"),
-    Gvr::new("admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations"),
-    Gvr::new("admissionregistration.k8s.io", "v1", "validatingwebhookconfigurations"),
+static WITH_CA_BUNDLE: [&Gvr; 4] = [
+    &API_SERVICES,
+    &CUSTOM_RESOURCE_DEFINITIONS,
+    &MUTATING_WEBHOOK_CONFIGURATIONS,
+    &VALIDATING_WEBHOOK_CONFIGURATIONS,
 ];
 
 pub(super) async fn rewrite(api: &ApiServer) -> Result<(), ApiError> {
-    for resource in &WITH_CA_BUNDLE {
+    for resource in WITH_CA_BUNDLE {
         api.rewrite(resource, |row, object| make_canonical(row, object, "caBundle")).await?;
     }
     Ok(api.rewrite(&CONFIG_MAPS, |row, object| make_canonical(row, object, "binaryData")).await?)

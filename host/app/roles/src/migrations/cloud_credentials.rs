@@ -3,44 +3,56 @@
 use super::Setting;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::{list, text};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
-use orlop_plugin_set::object::PLUGINS;
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_plugin_api::{EndpointRef, Plugin, PluginRevision};
+use orlop_types::core::v1::Secret;
+use orlop_types::prelude::*;
+use orlop_types::resources::SECRETS;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 const NAMESPACE: &str = "kube-system";
 
-pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
-    // A rollback restores the endpoints of an earlier revision.
-    let mut plugins = Vec::new();
-    for resource in [&PLUGINS, &REVISIONS] {
-        let objects = client.list(resource, &ListOptions::default()).await?.items;
-        plugins.extend(objects.iter().map(|object| object.to_value()));
-    }
+/// The names of the cloud plugins that use each Secret.
+type Users<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-    let endpoints = plugins.iter().flat_map(|plugin| list(&plugin["spec"]["endpoints"]));
-    let names: BTreeSet<_> = endpoints.map(|endpoint| text(&endpoint["secretName"])).collect();
+pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
+    let plugins = Api::<Plugin>::all(client).list().await?;
+    // A rollback restores the endpoints of an earlier revision.
+    let revisions = Api::<PluginRevision>::all(client).list().await?;
+    let users = users(&plugins, &revisions);
 
     let mut settings = Vec::new();
-    for name in names.into_iter().filter(|name| !name.is_empty()) {
-        match client.get(ResourceRef::new(&SECRETS, NAMESPACE, name)).await {
-            Ok(secret) => settings.extend(setting(&secret.to_value(), &plugins)),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error),
-        }
+    for name in users.keys() {
+        let secret = Api::<Secret>::namespaced(client, NAMESPACE).get_opt(name).await?;
+        settings.extend(secret.and_then(|secret| setting(&secret, &users)));
     }
     Ok(settings)
 }
 
-fn setting(secret: &Value, plugins: &[Value]) -> Option<Setting> {
-    let patch = plugins_key_patch(secret, plugins)?;
-    let name = text(&secret["metadata"]["name"]);
+fn users<'a>(plugins: &'a [Plugin], revisions: &'a [PluginRevision]) -> Users<'a> {
+    let mut users = Users::new();
+    let mut add = |plugin: &'a str, endpoint: &'a EndpointRef| {
+        // Only a cloud plugin's endpoints have no name and are no registry.
+        if endpoint.name.is_empty() && endpoint.images.is_empty() {
+            users.entry(&endpoint.secret_name).or_default().insert(plugin);
+        }
+    };
 
-    let description = if secret["immutable"] == true {
+    for plugin in plugins {
+        plugin.spec.endpoints().for_each(|endpoint| add(plugin.name(), endpoint));
+    }
+    for PluginRevision { spec, .. } in revisions {
+        spec.endpoints().for_each(|endpoint| add(&spec.plugin, endpoint));
+    }
+    users
+}
+
+fn setting(secret: &Secret, users: &Users<'_>) -> Option<Setting> {
+    let patch = plugins_key_patch(secret, users)?;
+    let name = secret.name();
+
+    let description = if secret.immutable == Some(true) {
         format!(
             "secret {NAMESPACE}/{name}: its cloud plugins will stop, because it is immutable and lacks the key \
              `plugins`.\n  Create it again with that key, which lists the names of their Plugin objects"
@@ -61,24 +73,11 @@ fn setting(secret: &Value, plugins: &[Value]) -> Option<Setting> {
 }
 
 /// Returns the merge patch that lets the cloud plugins which use a Secret go on using it, or `None` if it needs none.
-fn plugins_key_patch(secret: &Value, plugins: &[Value]) -> Option<Value> {
-    if !secret["data"]["hosts"].is_string() || secret["data"].get("plugins").is_some() {
-        return None;
-    }
+fn plugins_key_patch(secret: &Secret, users: &Users<'_>) -> Option<Value> {
+    secret.data.as_ref().filter(|data| data.contains_key("hosts") && !data.contains_key("plugins"))?;
 
-    // Only a cloud plugin's endpoints have no name and are no registry.
-    let uses_secret = |endpoint: &Value| {
-        endpoint["secretName"] == secret["metadata"]["name"]
-            && text(&endpoint["name"]).is_empty()
-            && text(&endpoint["images"]).is_empty()
-    };
-    let users = plugins.iter().filter(|plugin| list(&plugin["spec"]["endpoints"]).iter().any(uses_secret));
-    let names: BTreeSet<_> = users
-        .map(|plugin| plugin["spec"]["plugin"].as_str().unwrap_or_else(|| text(&plugin["metadata"]["name"])))
-        .collect();
-
-    let names = Vec::from_iter(names).join(",");
-    (!names.is_empty()).then(|| json!({ "data": { "plugins": STANDARD.encode(names) } }))
+    let names = Vec::from_iter(users.get(secret.name())?.iter().copied()).join(",");
+    Some(json!({ "data": { "plugins": STANDARD.encode(names) } }))
 }
 
 #[cfg(test)]
@@ -89,12 +88,13 @@ mod tests {
     fn only_the_cloud_plugins_that_could_use_a_secret_are_listed() {
         let plugins = [
             json!({"metadata": {"name": "b"}, "spec": {"endpoints": [{"secretName": "key"}]}}),
-            json!({"metadata": {"name": "a-1"}, "spec": {"plugin": "a", "endpoints": [{"secretName": "key"}]}}),
             json!({"metadata": {"name": "dns"}, "spec": {"endpoints": [{"name": "dns", "secretName": "key"}]}}),
-        ];
+        ].map(|plugin| Plugin::from_manifest(&plugin).unwrap());
+        let revision = json!({"metadata": {"name": "a-1"}, "spec": {"plugin": "a", "endpoints": [{"secretName": "key"}]}});
+        let revisions = [PluginRevision::from_manifest(&revision).unwrap()];
         let patch = |name: &str, data: Value| {
             let secret = json!({"metadata": {"namespace": NAMESPACE, "name": name}, "data": data});
-            plugins_key_patch(&secret, &plugins)
+            plugins_key_patch(&Secret::from_manifest(&secret).unwrap(), &users(&plugins, &revisions))
         };
 
         let expected = json!({"data": {"plugins": STANDARD.encode("a,b")}});
@@ -106,12 +106,12 @@ mod tests {
 
     #[test]
     fn an_immutable_secret_needs_the_operator() {
-        let plugins =
-            [json!({"metadata": {"name": "cloud"}, "spec": {"endpoints": [{"secretName": "key"}]}})];
-        let mut secret = json!({"metadata": {"name": "key"}, "data": {"hosts": "YQ=="}});
-        assert!(setting(&secret, &plugins).unwrap().description.contains("gets the key"));
+        let users = Users::from([("key", BTreeSet::from(["cloud"]))]);
+        let secret = json!({"metadata": {"name": "key"}, "data": {"hosts": "YQ=="}});
+        let mut secret = Secret::from_manifest(&secret).unwrap();
+        assert!(setting(&secret, &users).unwrap().description.contains("gets the key"));
 
-        secret["immutable"] = true.into();
-        assert!(setting(&secret, &plugins).unwrap().description.contains("will stop"));
+        secret.immutable = Some(true);
+        assert!(setting(&secret, &users).unwrap().description.contains("will stop"));
     }
 }

@@ -2,17 +2,16 @@
 //!
 //! The target port applies once a chart adds a selector for its own pods.
 
-use super::{find, report};
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use super::report;
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_rest::builtin::services::dns::{FIELD_MANAGER, NAME, NAMESPACE, is_own};
+use orlop_types::core::v1::Service;
 use serde_json::Value;
 
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
-
 pub(super) async fn correct(client: &dyn ApiClient) -> Result<(), ApiError> {
-    let at = || ResourceRef::new(&SERVICES, NAMESPACE, NAME);
-    let Some(stored) = find(client, at()).await?.map(|it| it.to_value()).filter(is_own) else {
+    // The Service is replaced, so it is edited as JSON, which keeps its unknown fields.
+    let services = Api::<Service>::namespaced(client, NAMESPACE).undecoded();
+    let Some(stored) = services.get_opt(NAME).await?.map(|it| it.to_value()).filter(is_own) else {
         return Ok(());
     };
 
@@ -26,7 +25,6 @@ pub(super) async fn correct(client: &dyn ApiClient) -> Result<(), ApiError> {
     }
 
     // The API server gives up the fields of this manager, so that a chart can set them.
-    let options = WriteOptions { field_manager: FIELD_MANAGER.to_owned(), ..WriteOptions::default() };
-    let written = client.update(at(), service.to_string().into(), &options).await;
+    let written = services.with_field_manager(FIELD_MANAGER).replace(NAME, &service).await;
     report(written.map(drop), &format!("service {NAMESPACE}/{NAME} gets the target port 53"))
 }

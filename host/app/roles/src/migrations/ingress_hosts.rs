@@ -1,8 +1,9 @@
 //! Keeps the hosts that several namespaces use shared, now that a host has an owner.
 
-use super::{NAMESPACES, Setting};
+use super::Setting;
 use orlop_client::{ApiClient, ApiError};
 use orlop_ingress::{HostSharing, RoutingObjects, host_sharing};
+use orlop_types::resources::NAMESPACES;
 use serde_json::json;
 
 pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {

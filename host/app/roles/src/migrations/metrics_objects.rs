@@ -1,28 +1,28 @@
 //! Removes two objects of the first release, whose names belong to the charts of metrics-server and kube-prometheus.
 
-use super::{find, report};
-use orlop_apimachinery::json::list;
+use super::report;
 use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError, DeleteOptions};
+use orlop_types::apiregistration::v1::APIService;
+use orlop_types::meta::v1::ManagedFieldsEntry;
+use orlop_types::prelude::*;
+use orlop_types::rbac::v1::{ClusterRoleBinding, RoleBinding};
+use orlop_types::resources::{API_SERVICES, CLUSTER_ROLES};
+use orlop_types::{DecodeError, nullable};
+use serde::Deserialize;
 
-static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
-static CLUSTER_ROLES: Gvr = Gvr::new(RBAC, "v1", "clusterroles");
-static BINDINGS: [Gvr; 2] =
-    [Gvr::new(RBAC, "v1", "clusterrolebindings"), Gvr::new(RBAC, "v1", "rolebindings")];
-
-const RBAC: &str = "rbac.authorization.k8s.io";
 const API_SERVICE: &str = "v1beta1.metrics.k8s.io";
 const READER: &str = "system:aggregated-metrics-reader";
 
 pub(super) async fn remove(client: &dyn ApiClient) -> Result<(), ApiError> {
-    if let Some(service) = find(client, ResourceRef::new(&API_SERVICES, "", API_SERVICE)).await?
-        && is_own_service(&service)
+    if let Some(service) = Api::dynamic(client, &API_SERVICES, "").get_opt(API_SERVICE).await?
+        && is_own_service(&service)?
     {
         delete(client, &API_SERVICES, &service).await?;
     }
 
-    if let Some(role) = find(client, ResourceRef::new(&CLUSTER_ROLES, "", READER)).await?
-        && is_own_role(&role)
+    if let Some(role) = Api::dynamic(client, &CLUSTER_ROLES, "").get_opt(READER).await?
+        && is_own_role(&role)?
         && !is_reader_bound(client).await?
     {
         delete(client, &CLUSTER_ROLES, &role).await?;
@@ -30,30 +30,50 @@ pub(super) async fn remove(client: &dyn ApiClient) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Returns `metadata.managedFields`, which decoded objects lack.
+fn managed_fields(resource: &Gvr, object: &Object) -> Result<Vec<ManagedFieldsEntry>, DecodeError> {
+    #[derive(Deserialize)]
+    struct Managed {
+        metadata: Managers,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Managers {
+        #[serde(default, deserialize_with = "nullable")]
+        managed_fields: Vec<ManagedFieldsEntry>,
+    }
+
+    let managed = serde_json::from_slice::<Managed>(&object.bytes());
+    Ok(managed.map_err(|source| DecodeError::new(resource, object, source))?.metadata.managed_fields)
+}
+
 /// Whether the API server created it, and no user has taken it over.
-fn is_own_service(service: &Object) -> bool {
-    let managers = service.value_at("metadata.managedFields");
-    service.value_at("spec.service").is_null()
-        && list(&managers)
-            .iter()
-            .any(|entry| entry["manager"] == "kube-aggregator" && entry["subresource"].is_null())
+fn is_own_service(service: &Object) -> Result<bool, DecodeError> {
+    let is_own = |entry: &ManagedFieldsEntry| {
+        entry.manager.as_deref() == Some("kube-aggregator") && entry.subresource.is_none()
+    };
+    Ok(APIService::decode(service)?.spec().service.is_none()
+        && managed_fields(&API_SERVICES, service)?.iter().any(is_own))
 }
 
 /// Whether the API server created it, and no user has changed it.
-fn is_own_role(role: &Object) -> bool {
-    let managers = role.value_at("metadata.managedFields");
-    role.label("kubernetes.io/bootstrapping").is_some()
-        && list(&managers).iter().all(|entry| entry["manager"] == "kube-apiserver")
+fn is_own_role(role: &Object) -> Result<bool, DecodeError> {
+    let is_own = |entry: &ManagedFieldsEntry| entry.manager.as_deref() == Some("kube-apiserver");
+    Ok(role.label("kubernetes.io/bootstrapping").is_some()
+        && managed_fields(&CLUSTER_ROLES, role)?.iter().all(is_own))
 }
 
 async fn is_reader_bound(client: &dyn ApiClient) -> Result<bool, ApiError> {
-    for resource in &BINDINGS {
-        let bindings = client.list(resource, &ListOptions::default()).await?.items;
-        if bindings.iter().any(|binding| binding.value_at("roleRef.name") == READER) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    Ok(Api::<ClusterRoleBinding>::all(client)
+        .list()
+        .await?
+        .iter()
+        .any(|binding| binding.role_ref.name == READER)
+        || Api::<RoleBinding>::all(client)
+            .list()
+            .await?
+            .iter()
+            .any(|binding| binding.role_ref.name == READER))
 }
 
 /// Fails if a user has changed the object since it was read.
@@ -61,8 +81,8 @@ async fn delete(client: &dyn ApiClient, resource: &Gvr, object: &Object) -> Resu
     let options =
         DeleteOptions { resource_version: Some(object.meta().resource_version), ..DeleteOptions::default() };
 
-    match client.delete(ResourceRef::new(resource, "", object.name()), &options).await {
-        Err(error) if error.is_not_found() => Ok(()),
+    match Api::dynamic(client, resource, "").delete_with(object.name(), &options).await {
+        Ok(false) => Ok(()),
         deleted => report(deleted.map(drop), &format!("{} {} is deleted", resource.resource, object.name())),
     }
 }

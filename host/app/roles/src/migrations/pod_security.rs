@@ -3,19 +3,22 @@
 //! Existing workloads record no tenant, so the built-in controllers still create their pods. A label is needed only
 //! where a ServiceAccount creates such pods itself and counts as a tenant, or where their owner has no recorded author.
 
-use super::{NAMESPACES, Setting, is_refusal};
-use orlop_apimachinery::json::list;
+use super::{Setting, is_refusal};
 use orlop_apimachinery::user::SERVICE_ACCOUNT_PREFIX;
-use orlop_apimachinery::{Gvr, Object, UserInfo};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WriteOptions};
+use orlop_apimachinery::{Object, UserInfo};
+use orlop_client::{Api, ApiClient, ApiError, WriteOptions};
 use orlop_pod_security::{ENFORCE_LABEL, Level, WORKLOADS, checks};
-use serde_json::{Value, json};
+use orlop_types::authorization::v1::SubjectAccessReview;
+use orlop_types::core::v1::{Namespace, Pod};
+use orlop_types::kind;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
+use orlop_types::rbac::v1::{RoleBinding, Subject};
+use orlop_types::resources::{NAMESPACES, PODS};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
-static ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
 
 /// A namespace without a level, that has a pod which tenants can no longer create.
 #[derive(Debug)]
@@ -31,9 +34,14 @@ pub struct Affected {
     unrecorded_owner: Option<String>,
 }
 
-fn within(namespace: &str) -> ListOptions {
-    ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() }
+/// A pod with its whole spec, for a faithful copy.
+#[derive(Deserialize)]
+struct PodCopy {
+    metadata: ObjectMeta,
+    spec: Map<String, Value>,
 }
+
+kind!(PodCopy, PODS);
 
 /// Returns the namespaces without a level that have pods which the default for tenants forbids.
 ///
@@ -41,12 +49,12 @@ fn within(namespace: &str) -> ListOptions {
 /// If the cluster cannot be read.
 pub async fn affected(client: &dyn ApiClient) -> Result<Vec<Affected>, ApiError> {
     let mut found = Vec::new();
-    for namespace in client.list(&NAMESPACES, &ListOptions::default()).await?.items {
+    for namespace in Api::<Namespace>::all(client).undecoded().list().await? {
         if namespace.name() == "kube-system" || namespace.label(ENFORCE_LABEL).is_some() {
             continue;
         }
 
-        let pods = client.list(&PODS, &within(namespace.name())).await?.items;
+        let pods = Api::<Pod>::namespaced(client, namespace.name()).undecoded().list().await?;
         let forbidden = pods.into_iter().filter_map(|pod| {
             let value = pod.to_unmanaged_value();
             let violations = checks::evaluate_for_tenant(&value);
@@ -94,10 +102,10 @@ pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, Api
 }
 
 /// Returns the namespace and name of a ServiceAccount that a subject of a RoleBinding in `namespace` includes.
-fn account_of(subject: &Value, namespace: &str) -> Option<(String, String)> {
-    let name = subject["name"].as_str()?;
-    let (home, name) = match subject["kind"].as_str()? {
-        "ServiceAccount" => (subject["namespace"].as_str().unwrap_or(namespace), name),
+fn account_of(subject: &Subject, namespace: &str) -> Option<(String, String)> {
+    let name = subject.name.as_str();
+    let (home, name) = match subject.kind.as_str() {
+        "ServiceAccount" => (subject.namespace.as_deref().unwrap_or(namespace), name),
         "Group" if name == "system:serviceaccounts" => (namespace, "default"),
         "Group" => (name.strip_prefix("system:serviceaccounts:")?, "default"),
         _ => name.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')?,
@@ -108,9 +116,9 @@ fn account_of(subject: &Value, namespace: &str) -> Option<(String, String)> {
 /// Returns a ServiceAccount that can create pods or workloads in the namespace, but not in `kube-system`.
 async fn untrusted_creator(client: &dyn ApiClient, namespace: &str) -> Result<Option<String>, ApiError> {
     let mut accounts = BTreeSet::new();
-    for binding in client.list(&ROLE_BINDINGS, &within(namespace)).await?.items {
-        let subjects = binding.value_at("subjects");
-        accounts.extend(list(&subjects).iter().filter_map(|subject| account_of(subject, namespace)));
+    for binding in Api::<RoleBinding>::namespaced(client, namespace).list().await? {
+        accounts
+            .extend(binding.subjects.iter().flatten().filter_map(|subject| account_of(subject, namespace)));
     }
 
     for (home, name) in accounts {
@@ -133,9 +141,7 @@ async fn runs_pods(client: &dyn ApiClient, user: &UserInfo, namespace: &str) -> 
             "spec": {"user": user.name, "groups": user.groups, "resourceAttributes": attributes},
         });
 
-        let at = ResourceRef::new(&REVIEWS, "", "");
-        let answer = client.create(at, review.to_string().into(), &WriteOptions::default()).await?;
-        if answer.value_at("status.allowed") == true {
+        if Api::<SubjectAccessReview>::all(client).review(&review).await?.status().allowed {
             return Ok(true);
         }
     }
@@ -144,16 +150,13 @@ async fn runs_pods(client: &dyn ApiClient, user: &UserInfo, namespace: &str) -> 
 
 /// Whether PodSecurity lets an administrator create a copy of the pod today. A full quota, for example, does not count.
 async fn is_admitted(client: &dyn ApiClient, pod: &Object) -> Result<bool, ApiError> {
-    let mut spec = pod.value_at("spec");
-    if let Value::Object(fields) = &mut spec {
-        fields.remove("ephemeralContainers");
-    }
-    let metadata = json!({"generateName": "migration-", "labels": pod.value_at("metadata.labels")});
+    let PodCopy { metadata, mut spec } = PodCopy::decode(pod)?;
+    spec.remove("ephemeralContainers");
+    let metadata = json!({"generateName": "migration-", "labels": metadata.labels});
     let copy = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
 
     let dry_run = WriteOptions { dry_run: true, ..WriteOptions::default() };
-    match client.create(ResourceRef::new(&PODS, pod.namespace(), ""), copy.to_string().into(), &dry_run).await
-    {
+    match Api::<Pod>::namespaced(client, pod.namespace()).with_options(&dry_run).create(&copy).await {
         Ok(_) => Ok(true),
         Err(error) if is_refusal(&error) => Ok(!error.to_string().contains("violates PodSecurity")),
         Err(error) => Err(error),

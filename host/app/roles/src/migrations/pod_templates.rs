@@ -3,16 +3,14 @@
 //! A Deployment finds its ReplicaSet by comparing templates. Through the API, the change would start a rollout.
 
 use orlop_admission::schema::canonicalize;
-use orlop_apimachinery::Gvr;
 use orlop_apiserver::ApiServer;
 use orlop_client::ApiError;
 use orlop_registry::Resource;
+use orlop_types::resources::{DEPLOYMENTS, REPLICA_SETS};
 use serde_json::Value;
 
-static WORKLOADS: [Gvr; 2] = [Gvr::new("apps", "v1", "replicasets"), Gvr::new("apps", "v1", "deployments")];
-
 pub(super) async fn normalize(api: &ApiServer) -> Result<(), ApiError> {
-    for resource in &WORKLOADS {
+    for resource in [&REPLICA_SETS, &DEPLOYMENTS] {
         api.rewrite(resource, normalize_one).await?;
     }
     Ok(())

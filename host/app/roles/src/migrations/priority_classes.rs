@@ -2,24 +2,23 @@
 //!
 //! Existing pods keep their priority anyway, but their controllers could not create further ones.
 
-use super::{NAMESPACES, Setting};
-use orlop_apimachinery::json::{items, text};
-use orlop_apimachinery::{Gvr, Object};
-use orlop_batch::{BATCH_QUEUES, JOB_LABEL, QUEUE_LABEL, Submission};
-use orlop_client::{ApiClient, ApiError, ListOptions};
-use serde_json::{Value, json};
+use super::Setting;
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_batch::{BatchQueue, JOB_LABEL, QUEUE_LABEL, Submission};
+use orlop_client::{Api, ApiClient, ApiError, ListOptions};
+use orlop_types::batch::v1::JobCondition;
+use orlop_types::core::v1::{Namespace, Pod};
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
+use orlop_types::resources::{BATCH_QUEUES, CRON_JOBS, DEPLOYMENTS, JOBS, STATEFUL_SETS};
+use orlop_types::scheduling::v1::PriorityClass;
+use orlop_types::{DecodeError, nullable};
+use serde::Deserialize;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-static CLASSES: Gvr = Gvr::new("scheduling.k8s.io", "v1", "priorityclasses");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
 /// The kinds that can create pods later without having any now.
-static WORKLOADS: [Gvr; 4] = [
-    Gvr::new("batch", "v1", "jobs"),
-    Gvr::new("batch", "v1", "cronjobs"),
-    Gvr::new("apps", "v1", "deployments"),
-    Gvr::new("apps", "v1", "statefulsets"),
-];
+static WORKLOADS: [&Gvr; 4] = [&JOBS, &CRON_JOBS, &DEPLOYMENTS, &STATEFUL_SETS];
 const KUEUE_LABEL: &str = "kueue.x-k8s.io/queue-name";
 
 /// The queues and the classes that the default changes.
@@ -31,8 +30,31 @@ pub struct Affected {
     pub classes: Vec<String>,
 }
 
-async fn all(client: &dyn ApiClient, resource: &Gvr) -> Result<Vec<Arc<Object>>, ApiError> {
-    Ok(client.list(resource, &ListOptions::default()).await?.items)
+/// One of [`WORKLOADS`], or a template inside it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Workload {
+    #[serde(deserialize_with = "nullable")]
+    metadata: ObjectMeta,
+    #[serde(deserialize_with = "nullable")]
+    spec: WorkloadSpec,
+    #[serde(deserialize_with = "nullable")]
+    status: WorkloadStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct WorkloadSpec {
+    job_template: Option<Box<Workload>>,
+    template: Option<Box<Workload>>,
+    priority_class_name: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WorkloadStatus {
+    #[serde(deserialize_with = "nullable")]
+    conditions: Vec<JobCondition>,
 }
 
 /// Returns nothing unless there are both such queues and such classes.
@@ -40,18 +62,18 @@ async fn all(client: &dyn ApiClient, resource: &Gvr) -> Result<Vec<Arc<Object>>,
 /// # Errors
 /// If the cluster cannot be read.
 pub async fn affected(client: &dyn ApiClient) -> Result<Option<Affected>, ApiError> {
-    let queues = all(client, &BATCH_QUEUES).await?;
-    let specs: BTreeMap<&str, Value> = queues.iter().map(|it| (it.name(), it.value_at("spec"))).collect();
+    let queues = Api::<BatchQueue>::all(client).list().await?;
+    let specs: BTreeMap<&str, _> = queues.iter().map(|queue| (queue.name(), &queue.spec)).collect();
     let has_list = |name: &str| {
-        let ancestry = std::iter::successors(specs.get(name), |spec| specs.get(text(&spec["parent"])));
+        let ancestry = std::iter::successors(specs.get(name), |spec| specs.get(spec.parent.as_str()));
         // The parents can form a cycle.
-        ancestry.take(specs.len()).any(|spec| spec["priorityClasses"].is_array())
+        ancestry.take(specs.len()).any(|spec| spec.priority_classes.is_some())
     };
     let queues: Vec<String> =
         specs.keys().filter(|name| !has_list(name)).map(|name| (*name).to_owned()).collect();
 
-    let mut classes = all(client, &CLASSES).await?;
-    classes.retain(|class| !class.name().starts_with("system-") && class.value_at("globalDefault") != true);
+    let mut classes = Api::<PriorityClass>::all(client).list().await?;
+    classes.retain(|class| !class.name().starts_with("system-") && class.global_default != Some(true));
     let classes: Vec<String> = classes.iter().map(|class| class.name().to_owned()).collect();
 
     Ok((!queues.is_empty() && !classes.is_empty()).then_some(Affected { queues, classes }))
@@ -86,46 +108,55 @@ struct Use {
 }
 
 async fn uses(client: &dyn ApiClient) -> Result<BTreeSet<Use>, ApiError> {
-    let queued = ListOptions { label_selector: JOB_LABEL.to_owned(), ..ListOptions::default() };
-    let pods = client.list(&PODS, &queued).await?.items;
-    let mut uses: BTreeSet<Use> = pods.iter().filter_map(|pod| use_of_pod(pod)).collect();
+    let mut uses = BTreeSet::new();
+    for pod in Api::<Pod>::all(client).undecoded().list_matching(&ListOptions::labels(JOB_LABEL)).await? {
+        uses.extend(or_warn(use_of_pod(&pod)));
+    }
 
-    let namespaces = all(client, &NAMESPACES).await?;
+    let namespaces = Api::<Namespace>::all(client).undecoded().list().await?;
     let mandatory: BTreeMap<&str, &str> =
         namespaces.iter().filter_map(|it| Some((it.name(), it.label(QUEUE_LABEL)?))).collect();
-    for resource in &WORKLOADS {
-        for workload in all(client, resource).await? {
-            uses.extend(use_of_workload(&workload.to_value(), mandatory.get(workload.namespace()).copied()));
+    for resource in WORKLOADS {
+        for object in Api::dynamic(client, resource, "").list().await? {
+            let workload = object.parse().map_err(|source| DecodeError::new(resource, &object, source));
+            let mandatory = mandatory.get(object.namespace()).copied();
+            uses.extend(or_warn(workload.map(|workload| use_of_workload(&workload, mandatory))));
         }
     }
     Ok(uses)
 }
 
-/// Covers the kinds of operators, whose templates are unknown.
-fn use_of_pod(pod: &Object) -> Option<Use> {
-    pod.controller_ref()?;
-    if matches!(text(&pod.value_at("status.phase")), "Succeeded" | "Failed") {
-        return None;
-    }
-
-    let (_, submission) = Submission::of(pod).ok()??;
-    Some(Use { queue: submission.queue, class: pod.value_at("spec.priorityClassName").as_str()?.to_owned() })
+/// A tenant's unreadable object must not stop the migration.
+fn or_warn(found: Result<Option<Use>, DecodeError>) -> Option<Use> {
+    found.unwrap_or_else(|error| {
+        tracing::warn!(error = %ErrorChain(&error), "cannot tell which PriorityClass a workload uses");
+        None
+    })
 }
 
-fn use_of_workload(workload: &Value, mandatory: Option<&str>) -> Option<Use> {
-    let is_final = |it: &Value| matches!(text(&it["type"]), "Complete" | "Failed") && it["status"] == "True";
-    if items(&workload["status"]["conditions"]).any(is_final) {
+/// Covers the kinds of operators, whose templates are unknown.
+fn use_of_pod(object: &Object) -> Result<Option<Use>, DecodeError> {
+    let Ok(Some((_, submission))) = Submission::of(object) else { return Ok(None) };
+
+    let pod = Pod::decode(object)?;
+    let creates_more = pod.controller_ref().is_some() && !pod.phase().is_finished();
+    let class = pod.spec().priority_class_name.clone().filter(|_| creates_more);
+    Ok(class.map(|class| Use { queue: submission.queue, class }))
+}
+
+fn use_of_workload(workload: &Workload, mandatory: Option<&str>) -> Option<Use> {
+    if ["Complete", "Failed"].into_iter().any(|type_| workload.status.conditions.is_condition_true(type_)) {
         return None;
     }
 
-    let job = workload["spec"].get("jobTemplate").unwrap_or(workload);
-    let template = &job["spec"]["template"];
+    let job = workload.spec.job_template.as_deref().unwrap_or(workload);
+    let template = job.spec.template.as_deref()?;
     let named = [template, job, workload].into_iter().find_map(|source| {
-        [QUEUE_LABEL, KUEUE_LABEL].into_iter().find_map(|label| source["metadata"]["labels"][label].as_str())
+        [QUEUE_LABEL, KUEUE_LABEL].into_iter().find_map(|label| source.metadata.label(label))
     });
 
-    let class = template["spec"]["priorityClassName"].as_str()?;
-    Some(Use { queue: mandatory.or(named)?.to_owned(), class: class.to_owned() })
+    let class = template.spec.priority_class_name.clone()?;
+    Some(Use { queue: mandatory.or(named)?.to_owned(), class })
 }
 
 #[cfg(test)]
@@ -135,14 +166,15 @@ mod tests {
     #[test]
     fn a_workload_needs_its_class_until_it_has_finished() {
         let used = |queue: &str| Some(Use { queue: queue.to_owned(), class: "high".to_owned() });
+        let read = |manifest: &serde_json::Value| Workload::deserialize(manifest).unwrap();
         let mut job = json!({"spec": {"template": {"spec": {"priorityClassName": "high"}}}});
-        assert_eq!(use_of_workload(&job, None), None);
-        assert_eq!(use_of_workload(&job, Some("course")), used("course"));
+        assert_eq!(use_of_workload(&read(&job), None), None);
+        assert_eq!(use_of_workload(&read(&job), Some("course")), used("course"));
 
         let cron_job = json!({"metadata": {"labels": {QUEUE_LABEL: "lab"}}, "spec": {"jobTemplate": job}});
-        assert_eq!(use_of_workload(&cron_job, None), used("lab"));
+        assert_eq!(use_of_workload(&read(&cron_job), None), used("lab"));
 
         job["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
-        assert_eq!(use_of_workload(&job, Some("course")), None);
+        assert_eq!(use_of_workload(&read(&job), Some("course")), None);
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! A workload may depend on such a field, for example on a rule that someone has added to a NetworkPolicy.
 
-use super::{Setting, find};
+use super::Setting;
 use orlop_apimachinery::user::PLUGIN_PREFIX;
 use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_controller_manager::foreign_fields::{self, EXCLUSIVE_BY_DEFAULT, SHARED_CHILDREN};
-use orlop_plugin_set::object::PLUGINS;
+use orlop_types::resources::PLUGINS;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ struct Affected {
 pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
     let mut by_plugin = BTreeMap::new();
     for resource in &EXCLUSIVE_BY_DEFAULT {
-        let objects = client.list(resource, &ListOptions::default()).await?.items;
+        let objects = Api::dynamic(client, resource, "").list().await?;
         for child in &objects {
             add(&mut by_plugin, resource, child);
         }
@@ -30,7 +30,7 @@ pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, Api
     let mut settings = Vec::new();
     for (name, affected) in by_plugin {
         // An annotation that exists, even an empty one, is the operator's decision.
-        let plugin = find(client, ResourceRef::new(&PLUGINS, "", &name)).await?;
+        let plugin = Api::dynamic(client, &PLUGINS, "").get_opt(&name).await?;
         if plugin.is_some_and(|plugin| plugin.annotation(SHARED_CHILDREN).is_none()) {
             settings.push(setting(name, affected));
         }

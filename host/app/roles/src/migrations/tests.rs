@@ -1,18 +1,12 @@
 use super::*;
+use orlop_apimachinery::Object;
 use orlop_apiserver::{Config, Parts};
 use orlop_cacher::storage;
-use orlop_client::DeleteOptions;
+use orlop_client::{DeleteOptions, ResourceRef, WriteOptions};
 use orlop_pki::{Names, Pki};
 use orlop_store::{MemoryStore, Op, Store, Txn};
 use orlop_testkit::{eventually, eventually_async};
-
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
-static DEPLOYMENTS: Gvr = Gvr::new("apps", "v1", "deployments");
-static REPLICA_SETS: Gvr = Gvr::new("apps", "v1", "replicasets");
-static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
-static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles");
-static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings");
+use orlop_types::resources::*;
 
 /// An API server whose cluster has had no migration, unless `config` says so.
 struct Cluster {
@@ -67,7 +61,11 @@ impl Cluster {
     }
 
     async fn get(&self, resource: &Gvr, namespace: &str, name: &str) -> Option<Arc<Object>> {
-        find(&*self.client, ResourceRef::new(resource, namespace, name)).await.unwrap()
+        Api::dynamic(&*self.client, resource, namespace).get_opt(name).await.unwrap()
+    }
+
+    async fn merge(&self, resource: &Gvr, namespace: &str, name: &str, patch: Value) {
+        Api::dynamic(&*self.client, resource, namespace).patch(name, Patch::merge(patch)).await.unwrap();
     }
 }
 
@@ -105,7 +103,7 @@ async fn base64_is_repaired_once_and_again_without_the_record() {
     assert_eq!(stored("second").await, "YWJj\nZA==\n");
 
     // As after the restore of an old backup.
-    merge(&*c.client, kube_system(), &json!({"metadata": {"annotations": null}})).await.unwrap();
+    c.merge(&NAMESPACES, "", KUBE_SYSTEM, json!({"metadata": {"annotations": null}})).await;
     run(&c.api).await.unwrap();
     assert_eq!(stored("second").await, "YWJjZA==");
 }
@@ -146,9 +144,7 @@ async fn templates_equal_their_copies_before_the_controllers_start() {
 
 #[tokio::test]
 async fn fields_that_others_have_added_to_children_are_kept_before_the_controllers_start() {
-    use orlop_plugin_set::object::PLUGINS;
     const SHARED: &str = "orlop.dev/shared-children";
-    let policies = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
 
     let c = Cluster::start(Config::default()).await;
     for name in ["edited", "untouched"] {
@@ -157,10 +153,9 @@ async fn fields_that_others_have_added_to_children_are_kept_before_the_controlle
 
         let metadata = json!({"name": name, "namespace": "default", "annotations": {"orlop.dev/owner": "x"}});
         let policy = json!({"metadata": metadata, "spec": {"podSelector": {}}});
-        c.create(&policies, &format!("system:plugin:{name}/children"), &policy).await;
+        c.create(&NETWORK_POLICIES, &format!("system:plugin:{name}/children"), &policy).await;
     }
-    let edited = ResourceRef::new(&policies, "default", "edited");
-    merge(&*c.client, edited, &json!({"spec": {"ingress": [{}]}})).await.unwrap();
+    c.merge(&NETWORK_POLICIES, "default", "edited", json!({"spec": {"ingress": [{}]}})).await;
 
     let settings = shared_children::settings(&*c.client).await.unwrap();
     assert_eq!(settings.len(), 1, "{settings:?}");
@@ -174,7 +169,7 @@ async fn fields_that_others_have_added_to_children_are_kept_before_the_controlle
     assert_eq!(shared.as_deref(), Some("networkpolicies.networking.k8s.io"));
 
     let exclusive = json!({"metadata": {"annotations": {SHARED: ""}}});
-    merge(&*c.client, ResourceRef::new(&PLUGINS, "", "edited"), &exclusive).await.unwrap();
+    c.merge(&PLUGINS, "", "edited", exclusive).await;
     assert!(shared_children::settings(&*c.client).await.unwrap().is_empty());
 }
 
@@ -185,7 +180,7 @@ async fn the_objects_for_metrics_are_removed_unless_they_are_in_use() {
     let c = Cluster::start(Config::default()).await;
     let remaining = async || {
         Migration::MetricsObjects.run(&c.api).await.unwrap();
-        [c.get(&API_SERVICES, "", SERVICE).await.is_some(), c.get(&ROLES, "", ROLE).await.is_some()]
+        [c.get(&API_SERVICES, "", SERVICE).await.is_some(), c.get(&CLUSTER_ROLES, "", ROLE).await.is_some()]
     };
 
     let mut service = json!({"metadata": {"name": SERVICE}, "spec": {
@@ -194,13 +189,16 @@ async fn the_objects_for_metrics_are_removed_unless_they_are_in_use() {
         json!({"metadata": {"name": ROLE, "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}}});
     let binding = json!({"metadata": {"name": "top"}, "roleRef": {"kind": "ClusterRole", "name": ROLE}});
     c.create(&API_SERVICES, "kube-aggregator", &service).await;
-    c.create(&ROLES, "kube-apiserver", &role).await;
-    c.create(&BINDINGS, "test", &binding).await;
+    c.create(&CLUSTER_ROLES, "kube-apiserver", &role).await;
+    c.create(&CLUSTER_ROLE_BINDINGS, "test", &binding).await;
     assert_eq!(remaining().await, [false, true]);
 
     service["spec"]["service"] = json!({"namespace": "kube-system", "name": "metrics-server"});
     c.create(&API_SERVICES, "helm", &service).await;
-    c.client.delete(ResourceRef::new(&BINDINGS, "", "top"), &DeleteOptions::default()).await.unwrap();
+    c.client
+        .delete(ResourceRef::new(&CLUSTER_ROLE_BINDINGS, "", "top"), &DeleteOptions::default())
+        .await
+        .unwrap();
     assert_eq!(remaining().await, [true, false]);
 }
 
@@ -213,7 +211,7 @@ async fn the_dns_service_gets_the_standard_target_port() {
 
     let old =
         json!({"spec": {"ports": [{"name": "dns", "port": 53, "protocol": "UDP", "targetPort": 10053}]}});
-    merge(&*c.client, ResourceRef::new(&SERVICES, "kube-system", "kube-dns"), &old).await.unwrap();
+    c.merge(&SERVICES, "kube-system", "kube-dns", old).await;
 
     // The API server's own update of the Service can cause a conflict.
     let migrate = || async {

@@ -6,10 +6,10 @@ use crate::dra::references::spec_without_dra_resources;
 use crate::pod::model::spec_of;
 use crate::qos::{request_of, requests_of};
 use crate::quantity::{Resources, bytes_of, cpu_millis};
-use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint, Toleration};
 use orlop_apimachinery::selector::NodeSelector;
 use orlop_apimachinery::{resources, toleration};
 use orlop_client::ingress_status::{self, IngressStatus};
+use orlop_types::core::v1::{Node, Pod, PodSpec, Taint, Toleration};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The node as the predicates see it.

@@ -6,7 +6,7 @@
 use super::predicates::{AdmissionFailure, request};
 use crate::pod::model::spec_of;
 use crate::qos::{QosClass, class_of};
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use orlop_types::core::v1::{Pod, PodSpec};
 
 /// A running pod.
 #[derive(Clone, Copy)]

@@ -9,7 +9,7 @@ mod tests;
 
 use super::cpus::Topology;
 use crate::qos;
-use k8s_openapi::api::core::v1::{Container, PodSpec};
+use orlop_types::core::v1::{Container, PodSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@ use crate::config::NodeConfig;
 use crate::config::cpu_set::{CpuSet, read};
 use crate::qos::{QosClass, class_of};
 use crate::quantity::cpu_millis;
-use k8s_openapi::api::core::v1::{Container, PodSpec};
+use orlop_types::core::v1::{Container, PodSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 

@@ -7,7 +7,7 @@ use super::{AllocationError, ContainerAllocation, PodAllocation};
 use crate::config::numa::{Numa, TopologyScope};
 use crate::devices::Devices;
 use crate::quantity::bytes_of;
-use k8s_openapi::api::core::v1::{Container, PodSpec};
+use orlop_types::core::v1::{Container, PodSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -8,9 +8,9 @@ use super::sysctls::ForbiddenSysctl;
 use crate::config::NodeConfig;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use orlop_container::cri::{RuntimeFeatures, SecurityProfile};
 use orlop_container::kernel::has_apparmor;
+use orlop_types::core::v1::{Container, Pod, PodSpec};
 
 /// Limited because the node watches each ConfigMap and Secret that a pod refers to.
 const MAX_REFERENCES: usize = 1000;

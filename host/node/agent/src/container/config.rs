@@ -7,11 +7,11 @@ use crate::config::NodeConfig;
 use crate::pod::model::{spec_hash, spec_of};
 use crate::qos::{self, cpu_quota, cpu_shares};
 use crate::quantity::cpu_millis;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, SeccompProfile};
 use orlop_container::cri::{
     Capability, ContainerConfig, ContainerMetadata, ContainerSecurityContext, Image, ImageSpec,
     LinuxContainerResources, Mount, SecurityProfile, SupplementalGroupsPolicy,
 };
+use orlop_types::core::v1::{Container, Pod, PodSpec, SeccompProfile};
 use std::path::PathBuf;
 
 /// Label: name of the container.

@@ -1,8 +1,8 @@
 //! The AppArmor and SELinux settings of a pod.
 
 use crate::pod::model::spec_of;
-use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod, PodSpec};
 use orlop_container::cri::{SeLinuxOption, SecurityProfile};
+use orlop_types::core::v1::{AppArmorProfile, Container, Pod, PodSpec};
 
 /// The prefix of the per-container annotation that predates the `appArmorProfile` field.
 const ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";

@@ -3,8 +3,8 @@
 
 use crate::config::NodeConfig;
 use crate::pod::model::spec_of;
-use k8s_openapi::api::core::v1::{Pod, PodDNSConfig};
 use orlop_container::cri::DnsConfig;
+use orlop_types::core::v1::{Pod, PodDNSConfig};
 use std::collections::HashSet;
 use std::io::Read;
 use std::net::IpAddr;

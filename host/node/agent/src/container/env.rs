@@ -5,8 +5,8 @@
 
 use super::fields::{FieldError, PodFacts, field, resource};
 use crate::budget::{Budget, BudgetExceeded, MAX_STRING_BYTES};
-use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, Pod, Secret};
 use orlop_container::cri::KeyValue;
+use orlop_types::core::v1::{ConfigMap, Container, EnvVar, Pod, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -39,33 +39,6 @@ pub(crate) fn references(container: &Container) -> Names {
         names.secrets.extend(source.secret_key_ref.iter().map(|r| r.name.clone()));
     }
     names
-}
-
-/// Returns the parts of `maps` that the environment of `container` uses.
-pub(crate) fn used_config_maps(
-    container: &Container,
-    maps: &BTreeMap<String, Option<Arc<ConfigMap>>>,
-) -> BTreeMap<String, Option<Arc<ConfigMap>>> {
-    let whole: BTreeSet<&String> = container
-        .env_from
-        .iter()
-        .flatten()
-        .filter_map(|from| Some(&from.config_map_ref.as_ref()?.name))
-        .collect();
-    let keys: BTreeSet<(&String, &String)> = container
-        .env
-        .iter()
-        .flatten()
-        .filter_map(|e| e.value_from.as_ref()?.config_map_key_ref.as_ref())
-        .map(|r| (&r.name, &r.key))
-        .collect();
-    let used = |name: &String, map: &ConfigMap| {
-        let data =
-            map.data.iter().flatten().filter(|(key, _)| whole.contains(name) || keys.contains(&(name, key)));
-        let data = Some(data.map(|(key, value)| (key.clone(), value.clone())).collect());
-        Arc::new(ConfigMap { data, ..ConfigMap::default() })
-    };
-    maps.iter().map(|(name, map)| (name.clone(), map.as_ref().map(|map| used(name, map)))).collect()
 }
 
 /// Why a container's environment is invalid. It is reported as `CreateContainerConfigError`.
@@ -394,20 +367,5 @@ mod tests {
                 .to_string()
                 .contains("2097152 bytes")
         );
-    }
-
-    #[test]
-    fn only_used_keys_are_kept_for_a_restart() {
-        let map = json!({"data": {"a": "1", "b": "2"}, "binaryData": {"c": "AA=="}});
-        let map = Some(Arc::new(serde_json::from_value::<ConfigMap>(map).unwrap()));
-        let maps = BTreeMap::from([("one".to_owned(), map.clone()), ("all".to_owned(), map)]);
-        let container = json!({"name": "c", "envFrom": [{"configMapRef": {"name": "all"}}],
-            "env": [{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "one", "key": "a"}}}]});
-        let used = json!(used_config_maps(&serde_json::from_value(container).unwrap(), &maps));
-        assert_eq!(
-            (&used["one"]["data"], &used["all"]["data"]),
-            (&json!({"a": "1"}), &json!({"a": "1", "b": "2"}))
-        );
-        assert!(used["all"]["binaryData"].is_null());
     }
 }

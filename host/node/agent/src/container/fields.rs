@@ -1,7 +1,7 @@
 //! The downward API: fields of the pod and resources of its containers as text.
 
 use crate::quantity::{Resources, milli, whole};
-use k8s_openapi::api::core::v1::{Pod, ResourceFieldSelector};
+use orlop_types::core::v1::{Pod, ResourceFieldSelector};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;

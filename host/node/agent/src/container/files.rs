@@ -1,6 +1,6 @@
 //! The managed `/etc/hosts` of a pod, and its host name.
 
-use k8s_openapi::api::core::v1::{HostAlias, Pod, PodSpec};
+use orlop_types::core::v1::{HostAlias, Pod, PodSpec};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 

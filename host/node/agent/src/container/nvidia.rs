@@ -4,9 +4,9 @@ use crate::dra::references::{has_claims, spec_without_dra_resources};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::quantity::whole;
-use k8s_openapi::api::core::v1::{Container, Pod};
 use orlop_container::cri::{ContainerConfig, KeyValue};
 use orlop_container::nvidia::{GpuAccess, HANDLER, VISIBLE_DEVICES, VOID, cdi_names};
+use orlop_types::core::v1::{Container, Pod};
 use std::path::Path;
 
 pub(crate) const NOT_REQUESTED: &str = "The container gets no GPU, because it requested none: add nvidia.com/gpu to \

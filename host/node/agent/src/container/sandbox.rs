@@ -4,11 +4,11 @@ use super::files;
 use crate::config::NodeConfig;
 use crate::pod::model::spec_of;
 use crate::qos::{self, cpu_quota, cpu_shares};
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use orlop_container::cri::{
     DnsConfig, LinuxContainerResources, NamespaceMode, NamespaceOption, PodSandboxConfig, PodSandboxMetadata,
     PortMapping, Protocol, SandboxSecurityContext,
 };
+use orlop_types::core::v1::{Pod, PodSpec};
 
 /// Label: name of the pod.
 pub(crate) const POD_NAME: &str = "io.kubernetes.pod.name";

@@ -1,19 +1,25 @@
 //! Environment variables of the Services that a container sees.
 
-use k8s_openapi::api::core::v1::{Service, ServiceSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use orlop_apimachinery::Object;
+use orlop_types::core::v1::{Service, ServiceSpec};
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
+use orlop_types::resources::SERVICES;
+use orlop_types::{DecodeError, kind};
 use serde::Deserialize;
 
-/// Decodes a Service without its status, whose conditions are not validated and may lack required fields.
-pub(crate) fn without_status(object: &Object) -> serde_json::Result<Service> {
-    #[derive(Deserialize)]
-    struct Declared {
-        metadata: ObjectMeta,
-        spec: Option<ServiceSpec>,
-    }
+/// A Service without its status, whose conditions are not validated and may lack required fields.
+#[derive(Deserialize)]
+struct DeclaredService {
+    metadata: ObjectMeta,
+    spec: Option<ServiceSpec>,
+}
 
-    let Declared { metadata, spec } = object.parse()?;
+kind!(DeclaredService, SERVICES);
+
+/// Decodes a Service without its status.
+pub(crate) fn without_status(object: &Object) -> Result<Service, DecodeError> {
+    let DeclaredService { metadata, spec } = DeclaredService::decode(object)?;
     Ok(Service { metadata, spec, status: None })
 }
 

@@ -3,8 +3,8 @@
 //! Safe sysctls are namespaced and cannot affect other pods. The operator may allow more namespaced sysctls, but never
 //! host-wide ones. Source: `pkg/kubelet/sysctl`.
 
-use k8s_openapi::api::core::v1::PodSpec;
 use orlop_container::sysctl::{Namespace, namespace_of, normalize};
+use orlop_types::core::v1::PodSpec;
 
 /// The safe sysctls, each with the kernel version since which it is namespaced.
 const SAFE: [(&str, (u32, u32)); 12] = [

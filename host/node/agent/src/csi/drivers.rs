@@ -2,16 +2,16 @@
 
 use super::error::CsiError;
 use super::{Csi, wire};
-use crate::api::{self, NODES};
-use orlop_apimachinery::Gvr;
-use orlop_client::{ResourceRef, WriteOptions};
+use crate::objects::FIRST_READ_TIMEOUT;
+use orlop_client::{Api, Patch};
 use orlop_grpc::{Client, Code};
+use orlop_types::core::v1::Node;
+use orlop_types::storage::v1::{CSINode, CSINodeDriver, VolumeNodeResources};
 use prost::Message;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-static CSI_NODES: Gvr = Gvr::new("storage.k8s.io", "v1", "csinodes");
 /// The timeout of a call, which is the kubelet's.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -59,39 +59,36 @@ impl Csi {
         let wire::Capabilities { capabilities } = driver.call("NodeGetCapabilities", &()).await?;
         driver.capabilities = capabilities.into_iter().filter_map(|c| Some(c.rpc?.value)).collect();
         self.drivers.lock().insert(name.to_owned(), Arc::new(driver));
+
         let labels = info.accessible_topology.unwrap_or_default().segments;
-        let mut entry = json!({"name": name, "nodeID": info.node_id});
-        if !labels.is_empty() {
-            entry["topologyKeys"] = labels.keys().cloned().collect();
-        }
-        if info.max_volumes_per_node > 0 {
-            entry["allocatable"] = json!({"count": info.max_volumes_per_node.min(i32::MAX.into())});
-        }
-        let metadata = json!({"labels": labels, "annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}});
-        let at = ResourceRef::new(&NODES, "", &self.config.node_name);
-        let node = api::patch(self.client.as_ref(), at, &json!({"metadata": metadata})).await?;
-        let known = match api::get(self.client.as_ref(), &CSI_NODES, "", node.name()).await {
-            Err(e) if e.is_not_found() => {
-                let owner =
-                    json!({"apiVersion": "v1", "kind": "Node", "name": node.name(), "uid": node.uid()});
-                let metadata = json!({"name": node.name(), "ownerReferences": [owner]});
-                let body = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": {"drivers": [entry]}});
-                self.client
-                    .create(
-                        ResourceRef::new(&CSI_NODES, "", ""),
-                        body.to_string().into(),
-                        &WriteOptions::default(),
-                    )
-                    .await
-            }
-            known => known,
+        let max_volumes = i32::try_from(info.max_volumes_per_node).unwrap_or(i32::MAX);
+        let entry = CSINodeDriver {
+            name: name.to_owned(),
+            node_id: info.node_id,
+            topology_keys: (!labels.is_empty()).then(|| labels.keys().cloned().collect()),
+            allocatable: (info.max_volumes_per_node > 0)
+                .then_some(VolumeNodeResources { count: Some(max_volumes) }),
         };
-        if known?.to_value()["spec"]["drivers"].as_array().is_some_and(|all| all.contains(&entry)) {
+
+        let metadata = json!({"labels": labels, "annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}});
+        let nodes = Api::<Node>::all(&*self.client).with_timeout(FIRST_READ_TIMEOUT);
+        let node =
+            nodes.patch(&self.config.node_name, Patch::strategic(json!({"metadata": metadata}))).await?;
+
+        let Some(known) = self.csi_nodes().get_opt(node.name()).await? else {
+            let owner = json!({"apiVersion": "v1", "kind": "Node", "name": node.name(), "uid": node.uid()});
+            let metadata = json!({"name": node.name(), "ownerReferences": [owner]});
+            let body = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": {"drivers": [entry]}});
+            self.csi_nodes().create(&body).await?;
+            return Ok(());
+        };
+        if known.spec.drivers.contains(&entry) {
             return Ok(());
         }
+
         // An entry is immutable, so it is replaced.
         self.announce(json!({"name": name, "$patch": "delete"})).await?;
-        self.announce(entry).await
+        self.announce(json!(entry)).await
     }
 
     /// Removes a driver, unless another instance has registered under its name.
@@ -104,8 +101,12 @@ impl Csi {
     }
 
     async fn announce(&self, entry: Value) -> Result<(), CsiError> {
-        let at = ResourceRef::new(&CSI_NODES, "", &self.config.node_name);
-        api::patch(self.client.as_ref(), at, &json!({"spec": {"drivers": [entry]}})).await?;
+        let patch = Patch::strategic(json!({"spec": {"drivers": [entry]}}));
+        self.csi_nodes().patch(&self.config.node_name, patch).await?;
         Ok(())
+    }
+
+    fn csi_nodes(&self) -> Api<'_, CSINode> {
+        Api::all(&*self.client).with_timeout(FIRST_READ_TIMEOUT)
     }
 }

@@ -3,7 +3,7 @@
 //! A caller that changes a claim holds that claim's lock.
 
 use super::error::DraError;
-use crate::state_file;
+use orlop_record::{Member, Record};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -25,6 +25,11 @@ pub(crate) struct Claim {
     /// The ID of the boot in which all drivers prepared it. A reboot discards their work.
     pub(super) prepared_in: Option<String>,
     pub(super) devices: Vec<PreparedDevice>,
+}
+
+impl Record for Claim {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 /// An item of `status.allocation.devices.results`.
@@ -101,7 +106,7 @@ impl Checkpoint {
     pub(super) fn load(root: &Path) -> Self {
         let directory = root.join("claims");
         let files = fs::read_dir(&directory).into_iter().flatten().flatten();
-        let claims = files.filter_map(|file| state_file::read::<Claim>(&file.path()));
+        let claims = files.filter_map(|file| Claim::read_file_or_warn(&file.path()));
         Self { claims: Mutex::new(claims.map(|claim| (claim.key(), Arc::new(claim))).collect()), directory }
     }
 
@@ -150,7 +155,7 @@ impl Checkpoint {
     pub(super) async fn save(&self, claim: &Claim) -> Result<(), DraError> {
         let saved = Arc::new(claim.clone());
         let content = saved.clone();
-        self.change_file(claim, move |path| state_file::write(path, &*content)).await?;
+        self.change_file(claim, move |path| content.write_file_and_directory(path)).await?;
         self.claims.lock().insert(claim.key(), saved);
         Ok(())
     }

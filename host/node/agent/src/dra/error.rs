@@ -11,8 +11,6 @@ pub(crate) enum DraError {
     NotCreated { name: String },
     #[error("fetch ResourceClaim {claim}")]
     Fetch { claim: String, source: ApiError },
-    #[error("cannot decode the allocation of ResourceClaim {claim}")]
-    Decode { claim: String, source: serde_json::Error },
     #[error("ResourceClaim {namespace}/{claim} was not created for pod {namespace}/{pod} (pod is not owner)")]
     NotOwner { namespace: String, claim: String, pod: String },
     #[error("pod {pod} ({pod_uid}) is not allowed to use ResourceClaim {claim} ({claim_uid})")]

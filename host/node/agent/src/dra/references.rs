@@ -2,7 +2,7 @@
 
 use super::error::DraError;
 use crate::pod::model::spec_of;
-use k8s_openapi::api::core::v1::{
+use orlop_types::core::v1::{
     Container, Pod, PodExtendedResourceClaimStatus, PodResourceClaim, PodSpec, PodStatus,
 };
 use std::borrow::Cow;

@@ -2,14 +2,18 @@
 
 use super::drivers::Drivers;
 use crate::events::{Recorder, Severity, Subject};
-use orlop_apimachinery::{ErrorChain, Gvr, Object, json};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, ResourceRef};
+use orlop_apimachinery::ErrorChain;
+use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, ListOptions};
+use orlop_types::kind;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
+use orlop_types::resources::RESOURCE_SLICES;
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-static RESOURCE_SLICES: Gvr = Gvr::new("resource.k8s.io", "v1", "resourceslices");
 /// Long enough for a driver's pod to be replaced.
 const WIPING_DELAY: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -21,8 +25,18 @@ pub(crate) struct SliceWiper {
     pub(crate) recorder: Recorder,
 }
 
-fn driver_of(slice: &Object) -> String {
-    json::key::text(&slice.to_value()["spec"], "driver").to_owned()
+/// A ResourceSlice without its devices.
+#[derive(Deserialize)]
+struct SliceOwner {
+    metadata: ObjectMeta,
+    spec: SliceOwnerSpec,
+}
+
+kind!(SliceOwner, RESOURCE_SLICES, metadata);
+
+#[derive(Deserialize)]
+struct SliceOwnerSpec {
+    driver: String,
 }
 
 impl SliceWiper {
@@ -31,7 +45,9 @@ impl SliceWiper {
     pub(crate) async fn run(self) {
         let mut last_seen: BTreeMap<String, Instant> = loop {
             match self.slices().await {
-                Ok(slices) => break slices.iter().map(|slice| (driver_of(slice), Instant::now())).collect(),
+                Ok(slices) => {
+                    break slices.into_iter().map(|slice| (slice.spec.driver, Instant::now())).collect();
+                }
                 Err(_) => sleep(5 * INTERVAL).await,
             }
         };
@@ -54,24 +70,25 @@ impl SliceWiper {
         }
     }
 
-    async fn slices(&self) -> Result<Vec<Arc<Object>>, ApiError> {
-        let options = ListOptions {
-            field_selector: format!("spec.nodeName={}", self.node_name),
-            ..ListOptions::default()
-        };
-        Ok(self.client.list(&RESOURCE_SLICES, &options).await?.items)
+    async fn slices(&self) -> Result<Vec<SliceOwner>, ApiError> {
+        let own = ListOptions::fields(format!("spec.nodeName={}", self.node_name));
+        let slices = Api::<SliceOwner>::all(&*self.client).list_each(&own).await?;
+        let readable = slices.flat_map(|slice| {
+            slice.inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "ignoring a ResourceSlice"))
+        });
+        Ok(readable.collect())
     }
 
     async fn wipe(&self, driver: &str) -> Result<(), ApiError> {
         let mut slices = self.slices().await?;
-        slices.retain(|slice| driver_of(slice) == driver);
+        slices.retain(|slice| slice.spec.driver == driver);
         if slices.is_empty() || self.drivers.connected().contains(driver) {
             return Ok(());
         }
         for slice in slices {
-            let options = DeleteOptions { uid: slice.uid().to_owned(), ..DeleteOptions::default() };
-            match self.client.delete(ResourceRef::new(&RESOURCE_SLICES, "", slice.name()), &options).await {
-                Err(error) if !error.is_not_found() && !error.is_conflict() => return Err(error),
+            let options = DeleteOptions::if_uid(slice.uid());
+            match Api::<SliceOwner>::all(&*self.client).delete_with(slice.name(), &options).await {
+                Err(error) if !error.is_conflict() => return Err(error),
                 _ => {}
             }
         }

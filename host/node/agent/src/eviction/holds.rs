@@ -11,10 +11,11 @@ use crate::config::NodeConfig;
 use crate::events::{Recorder, Severity};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
-use crate::{host_facts, images, state_file};
+use crate::{host_facts, images};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use orlop_container::Runtime;
+use orlop_record::{Member, Record};
+use orlop_types::core::v1::Pod;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -28,11 +29,16 @@ const EVENT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The contents of [`FILE`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Record {
+struct SavedHolds {
     /// The volumes that were filling a file system.
     volumes: Vec<HeldVolume>,
     /// For the [`workload`] of each pod that was evicted for its own files, the Unix time until which its successors wait.
     workloads: BTreeMap<String, i64>,
+}
+
+impl Record for SavedHolds {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 /// A volume that was filling a file system.
@@ -73,7 +79,7 @@ fn workload(pod: &Pod) -> Option<String> {
     Some(format!("{}/{}", controller.uid, ordinal.map_or("", String::as_str)))
 }
 
-impl Record {
+impl SavedHolds {
     fn hold_of(&self, pod: &Pod, now: Timestamp) -> Option<Hold> {
         // A toleration does not release a successor, because every pod of a DaemonSet has one.
         let is_successor = workload(pod).is_some_and(|workload| {
@@ -96,8 +102,8 @@ pub(crate) struct Holds {
     recorder: Recorder,
     /// A path on the file system that holds the images.
     imagefs: PathBuf,
-    current: Mutex<Record>,
-    saved: Mutex<Record>,
+    current: Mutex<SavedHolds>,
+    saved: Mutex<SavedHolds>,
     /// When each waiting pod last got an Event, by UID.
     reported: Mutex<HashMap<String, Instant>>,
 }
@@ -109,7 +115,7 @@ impl Holds {
         recorder: Recorder,
         imagefs: PathBuf,
     ) -> Self {
-        let record: Record = state_file::read(&config.root_dir.join(FILE)).unwrap_or_default();
+        let record = SavedHolds::read_file_or_warn(&config.root_dir.join(FILE)).unwrap_or_default();
         Self {
             config,
             runtime,
@@ -201,7 +207,7 @@ impl Holds {
     }
 
     pub(super) fn release_all(&self) {
-        *self.current.lock() = Record::default();
+        *self.current.lock() = SavedHolds::default();
     }
 
     /// Writes the holds if they have changed. On a full disk this fails, and the next call tries again.
@@ -212,7 +218,7 @@ impl Holds {
         }
 
         let file = self.config.root_dir.join(FILE);
-        let write = move || state_file::write(&file, &record).map(|()| record);
+        let write = move || record.write_file_and_directory(&file).map(|()| record);
         match tokio::task::spawn_blocking(write).await.map_err(std::io::Error::other).flatten() {
             Ok(record) => *self.saved.lock() = record,
             Err(error) => tracing::debug!(%error, "cannot save which pods wait for disk space"),
@@ -231,7 +237,7 @@ mod tests {
         let text = r#"{"version":1,"workloads":{"db/0":100},"volumes":[
             {"source":{"claim":{"namespace":"n","name":"full"}},"path":"/v","countsInodes":false,"releaseAt":9,"workloads":[]},
             {"source":{"hostPath":"/srv"},"path":"/srv","countsInodes":true,"releaseAt":9,"workloads":["db/2"]}]}"#;
-        let record: Record = state_file::tests::parse(text).unwrap();
+        let record = SavedHolds::decode(text.as_bytes(), FILE.as_ref()).unwrap();
         let full = || Some(Hold::Volume(VolumeSource::Claim { namespace: "n".into(), name: "full".into() }));
 
         // The ordinal, the claim, whether the mount is read-only, whether the pod tolerates the taint, and the time.

@@ -5,10 +5,10 @@ use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::quantity::{from_bytes, whole};
 use crate::volumes::layout::volume_path;
-use k8s_openapi::api::core::v1::{Container, Pod, Volume};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_container::cri::{FilesystemUsage, PodSandboxStats};
 use orlop_container::usage::measure;
+use orlop_types::QuantityText as Quantity;
+use orlop_types::core::v1::{Container, Pod, Volume};
 use std::collections::BTreeMap;
 
 /// A pod's disk usage, by container and volume name.

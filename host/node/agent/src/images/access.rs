@@ -6,18 +6,18 @@
 //! Records belong to image IDs, so a tag, a digest and another name all lead to the same one.
 
 use super::pull_record::{self, Credential, PullRecord};
-use crate::checkpoint;
 use crate::config::NodeConfig;
 use crate::container::sandbox::{POD_NAMESPACE, POD_UID};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::registry::Registry;
-use k8s_openapi::api::core::v1::Pod;
-use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_container::cri::{ContainerFilter, Image, ImageSpec};
 use orlop_container::image::reference::ImageName;
 use orlop_container::{ImageService, Runtime, RuntimeError};
 use orlop_record::RecordError;
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -76,9 +76,9 @@ impl ImageAccess {
     ///
     /// After an upgrade, the pods that replace them must work too, so their namespaces get access. A damaged record is
     /// replaced by one for the pods alone.
-    pub(crate) async fn adopt(&self) -> Result<(), RuntimeError> {
+    pub(crate) async fn adopt(&self, saved_pods: &[Arc<Object>]) -> Result<(), RuntimeError> {
         let mut records = self.records.lock().await;
-        for (id, mut record) in self.current_users().await? {
+        for (id, mut record) in self.current_users(saved_pods).await? {
             match self.load(&id).await {
                 Ok(Some(_)) => continue,
                 Ok(None) => {}
@@ -91,11 +91,10 @@ impl ImageAccess {
     }
 
     /// Returns the pods and namespaces that have a container with an image, by the image's ID.
-    async fn current_users(&self) -> Result<BTreeMap<String, PullRecord>, RuntimeError> {
-        let directory = self.config.checkpoint_dir();
-        let pods = tokio::task::spawn_blocking(move || checkpoint::pods_in(&directory)).await;
-        let pods = pods.map_err(RuntimeError::Task)?;
-
+    async fn current_users(
+        &self,
+        pods: &[Arc<Object>],
+    ) -> Result<BTreeMap<String, PullRecord>, RuntimeError> {
         let mut users: BTreeMap<String, PullRecord> = BTreeMap::new();
         for container in self.runtime.list_containers(ContainerFilter::default()).await? {
             let Some((namespace, uid)) =
@@ -104,8 +103,8 @@ impl ImageAccess {
                 continue;
             };
 
-            // CRI does not report a container's image volumes.
-            let pod = pods.iter().find(|pod| pod.uid() == uid).and_then(|pod| pod.parse::<Pod>().ok());
+            // CRI does not report a container's image volumes. The node reports a pod that it cannot decode when it loads it.
+            let pod = pods.iter().find(|pod| pod.uid() == uid).and_then(|pod| Pod::decode(pod).ok());
             let volumes = pod.map(|pod| image_volumes(&pod, &container.metadata.name)).unwrap_or_default();
 
             for name in volumes.into_iter().chain([container.image.image]) {

@@ -6,8 +6,6 @@ use super::{Node, NodeError};
 use crate::admission::{Admitter, ResizeAdmitter};
 use crate::allocations::Allocations;
 use crate::allocations::usable_cpus::UsableCpus;
-use crate::api::{NODES, PODS};
-use crate::checkpoint::Checkpoint;
 use crate::client_files::{ClientFiles, OWN_BINARY};
 use crate::config::NodeConfig;
 use crate::csi::Csi;
@@ -46,10 +44,11 @@ use crate::static_pods::url::UrlPoller;
 use crate::usage::{self, Usage};
 use crate::volumes::in_use::monitor::Monitor;
 use crate::volumes::{VolumeSet, in_use, local_path};
-use crate::{host_facts, logs, static_pods};
+use crate::{host_facts, last_known, logs, static_pods};
 use backon::{BackoffBuilder, ExponentialBuilder};
-use orlop_apimachinery::{ErrorChain, Gvr};
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{Informer, ListOptions};
+use orlop_types::resources::{NODES, PODS, SERVICES};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -65,7 +64,7 @@ pub(super) async fn start(
     tasks: &TaskTracker,
     cancel: &CancellationToken,
 ) -> Result<(), NodeError> {
-    let Node { config, client, runtime } = node;
+    let Node { config, client, runtime, persistence } = node;
     prepare_directories(config).await?;
 
     // Properties of the node, and state that several parts read.
@@ -86,31 +85,33 @@ pub(super) async fn start(
     let (disk_summary_tx, disk_summary) = watch::channel(String::new());
     let (statics_tx, statics) = watch::channel(None);
     let (node_uid_tx, node_uid) = watch::channel(String::new());
-    let checkpoint = Checkpoint::new(config);
-    tasks.spawn(checkpoint.clone().run(cancel.clone()));
+
+    // The first list replaces the saved pods, and lacks those that were deleted meanwhile.
+    let saved = persistence.clone();
+    let name = config.node_name.clone();
+    let saved_pods =
+        tokio::task::spawn_blocking(move || last_known::pods(&saved, &name)).await.unwrap_or_default();
 
     // Events and caches of the API.
     let (recorder, send_events) = Recorder::new(client.clone(), &config.node_name, cancel.clone());
     tasks.spawn(send_events);
-    let (services, watch_services) =
-        Informer::new(client.clone(), Gvr::new("", "v1", "services"), ListOptions::default())
-            .with_index("namespace", Box::new(|o| vec![o.namespace().to_owned()]))
-            .start(cancel.clone());
+    let saving = persistence.saving(client.clone());
+    let (services, watch_services) = Informer::new(client.clone(), SERVICES.clone(), ListOptions::default())
+        .with_index("namespace", Box::new(|o| vec![o.namespace().to_owned()]))
+        .start(cancel.clone());
     tasks.spawn(watch_services);
-    let this_node = |field: &str| ListOptions {
-        field_selector: format!("{field}={}", config.node_name),
-        ..ListOptions::default()
-    };
     let (node_cache, watch_node) =
-        Informer::new(client.clone(), NODES.clone(), this_node("metadata.name")).start(cancel.clone());
+        Informer::new(saving.clone(), NODES.clone(), last_known::named("", &config.node_name))
+            .start(cancel.clone());
     tasks.spawn(watch_node);
     let queue = Arc::new(Queue::default());
     let changed_pods = queue.clone();
     let own_cache = Arc::new(std::sync::OnceLock::new());
     let changed_cache = own_cache.clone();
-    let (pod_cache, watch_pods) = Informer::new(client.clone(), PODS.clone(), this_node("spec.nodeName"))
-        .with_handler(Box::new(move |delta| changed_pods.push_change(delta, changed_cache.get())))
-        .start(cancel.clone());
+    let (pod_cache, watch_pods) =
+        Informer::new(saving.clone(), PODS.clone(), last_known::pods_of(&config.node_name))
+            .with_handler(Box::new(move |delta| changed_pods.push_change(delta, changed_cache.get())))
+            .start(cancel.clone());
     own_cache.get_or_init(|| pod_cache.clone());
     let workers = registry.clone();
     let notify_worker = Arc::new(move |uid: &str| {
@@ -118,7 +119,8 @@ pub(super) async fn start(
             handle.sources_changed();
         }
     });
-    let objects = Arc::new(Objects::new(client.clone(), notify_worker, tasks.clone(), cancel.clone()));
+    let objects =
+        Arc::new(Objects::new(saving, client.clone(), notify_worker, tasks.clone(), cancel.clone()));
 
     // Volumes, images and devices.
     tasks.spawn(local_path::run(config.clone(), client.clone(), node_cache.clone(), cancel.clone()));
@@ -166,7 +168,7 @@ pub(super) async fn start(
         environment: EnvironmentResolver {
             services,
             objects,
-            checkpoint: checkpoint.clone(),
+            persistence: persistence.clone(),
             facts: facts.clone(),
         },
         images: images.clone(),
@@ -233,17 +235,16 @@ pub(super) async fn start(
         queue,
         cache: pod_cache,
         statics,
-        checkpoint,
         node_uid,
         tasks: tasks.clone(),
         cancel: cancel.clone(),
         state: SyncState::default(),
     };
-    recover(&mut pods, cancel).await?;
-    if let Err(error) = images.access.adopt().await {
+    recover(&mut pods, &saved_pods, cancel).await?;
+    if let Err(error) = images.access.adopt(&saved_pods).await {
         tracing::warn!(error = %ErrorChain(&error), "cannot list the images in use; pods may have to pull them again");
     }
-    in_use::adopt::run(config, runtime.as_ref(), pods.checkpoint.clone()).await;
+    in_use::adopt::run(config, runtime.as_ref(), &saved_pods).await;
 
     // The node's API.
     let mut port = None;
@@ -376,10 +377,14 @@ async fn prepare_directories(config: &Arc<NodeConfig>) -> Result<(), NodeError> 
 }
 
 /// Loads the pods that the runtime already has, retrying while the runtime starts.
-async fn recover(pods: &mut Pods, cancel: &CancellationToken) -> Result<(), NodeError> {
+async fn recover(
+    pods: &mut Pods,
+    saved: &[Arc<Object>],
+    cancel: &CancellationToken,
+) -> Result<(), NodeError> {
     let pauses = ExponentialBuilder::new().with_min_delay(Duration::from_millis(400));
     let mut pauses = pauses.with_max_times(MAX_RECOVERY_RETRIES).build();
-    while let Err(error) = pods.recover().await {
+    while let Err(error) = pods.recover(saved).await {
         let Some(pause) = pauses.next().filter(|_| !cancel.is_cancelled()) else {
             return Err(NodeError::Runtime(error));
         };

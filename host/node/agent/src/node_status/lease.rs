@@ -3,15 +3,13 @@
 //! Source: `k8s.io/component-helpers/apimachinery/lease`.
 
 use super::report::Reporter;
-use bytes::Bytes;
 use jiff::Timestamp;
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiError, Patch};
 use orlop_polling::Backoff;
+use orlop_types::coordination::v1::Lease;
 use serde_json::json;
 use std::time::Duration;
 
-static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 const NAMESPACE: &str = "kube-node-lease";
 const FIRST_BACKOFF: Duration = Duration::from_millis(400);
 const MAX_BACKOFF: Duration = Duration::from_millis(6400);
@@ -42,12 +40,11 @@ impl Reporter {
 
     async fn renew_lease(&self) -> Result<(), ApiError> {
         let name = &self.config.node_name;
-        let at = ResourceRef::new(&LEASES, NAMESPACE, name);
+        let leases = Api::<Lease>::namespaced(&*self.client, NAMESPACE);
         let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string();
         let seconds = self.config.lease_duration.as_secs();
         let spec = json!({"holderIdentity": name, "leaseDurationSeconds": seconds, "renewTime": now});
-        let patch = Bytes::from(json!({"spec": spec}).to_string());
-        match self.client.patch(at, PatchType::Merge, patch, &WriteOptions::default()).await {
+        match leases.patch(name, Patch::merge(json!({"spec": spec}))).await {
             Err(e) if e.is_not_found() => {}
             other => return other.map(drop),
         }
@@ -56,7 +53,6 @@ impl Reporter {
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": name, "namespace": NAMESPACE, "ownerReferences": [owner]}, "spec": spec
         });
-        let at = ResourceRef::new(&LEASES, NAMESPACE, "");
-        self.client.create(at, Bytes::from(body.to_string()), &WriteOptions::default()).await.map(drop)
+        leases.create(&body).await.map(drop)
     }
 }

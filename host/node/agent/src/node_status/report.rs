@@ -5,24 +5,23 @@
 
 use super::restore::LastSeen;
 use super::{Inputs, differs, node_status, ready};
-use crate::api::NODES;
 use crate::config::NodeConfig;
 use crate::devices::Devices;
 use crate::events::{Recorder, Severity, Subject};
 use crate::host_facts::{self, Capacity};
 use crate::pod::backoff::signed_delay;
 use crate::quantity::Resources;
-use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1 as core;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{FOLDER, PROVISIONER};
 use orlop_apimachinery::node_labels::WARNINGS;
 use orlop_apimachinery::node_network::BEHIND_NAT;
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{Api, ApiClient, ApiError, DynamicApi, Patch};
 use orlop_container::Runtime;
 use orlop_polling::backoff;
+use orlop_types::QuantityText as Quantity;
+use orlop_types::core::v1 as core;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -115,6 +114,13 @@ fn difference(old: Option<&Resources>, new: Option<&Resources>) -> Value {
 
 fn is_ready(status: &core::NodeStatus) -> bool {
     status.conditions.iter().flatten().any(|c| c.type_ == "Ready" && c.status == "True")
+}
+
+/// Logs a Node that cannot be decoded. The node goes on reporting, which may repair it.
+fn decode(node: &Object) -> Option<core::Node> {
+    core::Node::decode(node)
+        .inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "cannot decode this node's Node"))
+        .ok()
 }
 
 /// Registers the node and keeps its status and Lease current.
@@ -255,7 +261,7 @@ impl Reporter {
         let inputs = self.inputs(info).await;
         let found = match last {
             None => self.register(&inputs, was_registered).await,
-            Some(_) => self.client.get(ResourceRef::new(&NODES, "", &self.config.node_name)).await,
+            Some(_) => self.nodes().get(&self.config.node_name).await,
         };
         let node = match found {
             Err(error) if error.is_not_found() && last_seen.was_lost(&*self.client).await? => {
@@ -274,7 +280,7 @@ impl Reporter {
             node.uid().clone_into(uid);
             changed
         });
-        let before = node.parse::<core::Node>().ok().and_then(|n| n.status).unwrap_or_default();
+        let before = decode(&node).and_then(|node| node.status).unwrap_or_default();
         self.report_status(&inputs, &before, last).await
     }
 
@@ -286,88 +292,87 @@ impl Reporter {
     ) -> Result<(), ApiError> {
         let status = node_status(inputs, Some(before));
         let Some(resends) = Sent::due(last.as_ref(), before, &status, inputs.now) else { return Ok(()) };
-        let mut patch = json!({"status": status});
-        patch["status"]["capacity"] = difference(before.capacity.as_ref(), status.capacity.as_ref());
-        patch["status"]["allocatable"] = difference(before.allocatable.as_ref(), status.allocatable.as_ref());
-        let at_status = ResourceRef::new(&NODES, "", &self.config.node_name).subresource("status");
-        let body = Bytes::from(patch.to_string());
-        self.client.patch(at_status, PatchType::StrategicMerge, body, &WriteOptions::default()).await?;
+
+        let mut patch = json!(status);
+        patch["capacity"] = difference(before.capacity.as_ref(), status.capacity.as_ref());
+        patch["allocatable"] = difference(before.allocatable.as_ref(), status.allocatable.as_ref());
+        self.nodes().patch_status(&self.config.node_name, Patch::strategic(json!({"status": patch}))).await?;
+
         *last = Some(Sent { status, at: inputs.now, resends });
         Ok(())
     }
 
     /// Adopts the Node object. Creates it only once, as the kubelet does, so that a deletion holds.
     async fn register(&self, inputs: &Inputs<'_>, was_registered: bool) -> Result<Arc<Object>, ApiError> {
-        let name = &self.config.node_name;
-        let at = ResourceRef::new(&NODES, "", name);
-        let mut spec = serde_json::Map::new();
-        if let Some(cidr) = &self.config.pod_cidr {
-            spec.insert("podCIDR".into(), json!(cidr.split(',').next()));
-            spec.insert("podCIDRs".into(), cidr.split(',').collect());
+        match self.nodes().get(&self.config.node_name).await {
+            Ok(node) => self.adopt(node).await,
+            Err(error) if error.is_not_found() && !was_registered => self.create(inputs).await,
+            Err(error) => Err(error),
         }
-        let directory = json!(self.config.local_path_dir.to_string_lossy());
+    }
+
+    fn nodes(&self) -> DynamicApi<'_> {
+        Api::<core::Node>::all(&*self.client).undecoded()
+    }
+
+    /// Returns the annotations that the node sets at every start, with `None` for those that it removes.
+    fn own_annotations(&self) -> [(&'static str, Option<String>); 3] {
         let warnings = Vec::from_iter(self.config.warnings.borrow().iter().cloned()).join("\n");
-        let warnings = json!(Some(warnings).filter(|lines| !lines.is_empty()));
-        match self.client.get(at).await {
-            Ok(node) => {
-                let value = node.to_value();
-                let mut patch = json!({});
-                let missing: BTreeMap<String, String> = own_labels(&self.config)
-                    .into_iter()
-                    .filter(|(key, value)| node.label(key) != Some(value.as_str()))
-                    .collect();
-                if !missing.is_empty() {
-                    patch["metadata"]["labels"] = json!(missing);
-                }
-                if !self.config.is_behind_nat && node.label(BEHIND_NAT).is_some() {
-                    patch["metadata"]["labels"][BEHIND_NAT] = Value::Null;
-                }
-                if value["metadata"]["annotations"][EXTERNAL_IP] != json!(self.config.external_ip) {
-                    patch["metadata"]["annotations"][EXTERNAL_IP] = json!(self.config.external_ip);
-                    // The next status adds the new address, if there is one.
-                    let removal =
-                        json!({"status": {"addresses": [{"type": "ExternalIP", "$patch": "delete"}]}});
-                    let (status, options) = (at.subresource("status"), WriteOptions::default());
-                    self.client
-                        .patch(status, PatchType::StrategicMerge, removal.to_string().into(), &options)
-                        .await?;
-                }
-                for (key, desired) in [(FOLDER, directory), (WARNINGS, warnings)] {
-                    if value["metadata"]["annotations"][key] != desired {
-                        patch["metadata"]["annotations"][key] = desired;
-                    }
-                }
-                if !spec.is_empty() && value["spec"]["podCIDR"].as_str().is_none_or(str::is_empty) {
-                    patch["spec"] = Value::Object(spec);
-                }
-                if patch.as_object().is_some_and(serde_json::Map::is_empty) {
-                    return Ok(node);
-                }
-                let body = Bytes::from(patch.to_string());
-                self.client.patch(at, PatchType::StrategicMerge, body, &WriteOptions::default()).await
-            }
-            Err(e) if e.is_not_found() && !was_registered => {
-                if !self.config.taints.is_empty() {
-                    spec.insert("taints".into(), json!(self.config.taints));
-                }
-                let (labels, mut annotations) = (own_labels(&self.config), json!({FOLDER: directory}));
-                if let Some(ip) = self.config.external_ip {
-                    annotations[EXTERNAL_IP] = json!(ip);
-                }
-                if !warnings.is_null() {
-                    annotations[WARNINGS] = warnings;
-                }
-                let body = json!({
-                    "apiVersion": "v1", "kind": "Node",
-                    "metadata": {"name": name, "labels": labels, "annotations": annotations},
-                    "spec": spec,
-                    "status": node_status(inputs, None)
-                });
-                let at = ResourceRef::new(&NODES, "", "");
-                self.client.create(at, Bytes::from(body.to_string()), &WriteOptions::default()).await
-            }
-            Err(e) => Err(e),
+        [
+            (EXTERNAL_IP, self.config.external_ip.map(|ip| ip.to_string())),
+            (FOLDER, Some(self.config.local_path_dir.to_string_lossy().into_owned())),
+            (WARNINGS, Some(warnings).filter(|lines| !lines.is_empty())),
+        ]
+    }
+
+    /// Returns a spec with the configured podCIDRs, if there are any.
+    fn own_spec(&self) -> Option<core::NodeSpec> {
+        let cidrs: Vec<String> = self.config.pod_cidr.as_ref()?.split(',').map(str::to_owned).collect();
+        Some(core::NodeSpec {
+            pod_cidr: cidrs.first().cloned(),
+            pod_cidrs: Some(cidrs),
+            ..core::NodeSpec::default()
+        })
+    }
+
+    /// Brings the node's own labels, annotations and podCIDR up to date.
+    async fn adopt(&self, node: Arc<Object>) -> Result<Arc<Object>, ApiError> {
+        let labels = own_labels(&self.config).into_iter().map(|(key, value)| (key, Some(value)));
+        let mut labels: BTreeMap<_, _> = labels.collect();
+        labels.entry(BEHIND_NAT.to_owned()).or_default();
+        labels.retain(|key, desired| node.label(key) != desired.as_deref());
+
+        let mut annotations = BTreeMap::from(self.own_annotations());
+        annotations.retain(|key, desired| node.annotation(key).as_deref() != desired.as_deref());
+        if annotations.contains_key(EXTERNAL_IP) {
+            // The next status adds the new address, if there is one.
+            let removal = json!({"status": {"addresses": [{"type": "ExternalIP", "$patch": "delete"}]}});
+            self.nodes().patch_status(node.name(), Patch::strategic(removal)).await?;
         }
+
+        let lacks_cidr =
+            || decode(&node).is_some_and(|node| node.spec().pod_cidr.as_deref().is_none_or(str::is_empty));
+        let spec = self.own_spec().filter(|_| lacks_cidr());
+        if labels.is_empty() && annotations.is_empty() && spec.is_none() {
+            return Ok(node);
+        }
+
+        let patch = json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": spec.unwrap_or_default()});
+        self.nodes().patch(node.name(), Patch::strategic(patch)).await
+    }
+
+    async fn create(&self, inputs: &Inputs<'_>) -> Result<Arc<Object>, ApiError> {
+        let taints = Some(self.config.taints.clone()).filter(|taints| !taints.is_empty());
+        let mut annotations = BTreeMap::from(self.own_annotations());
+        annotations.retain(|_, value| value.is_some());
+
+        let body = json!({
+            "apiVersion": "v1", "kind": "Node",
+            "metadata": {"name": self.config.node_name, "labels": own_labels(&self.config), "annotations": annotations},
+            "spec": core::NodeSpec { taints, ..self.own_spec().unwrap_or_default() },
+            "status": node_status(inputs, None)
+        });
+        self.nodes().create(&body).await
     }
 }
 

@@ -2,14 +2,13 @@
 //!
 //! A restore creates a store with a new ID, which the masters publish.
 
-use crate::api;
-use orlop_apimachinery::{Gvr, Object, Reason};
-use orlop_client::{ApiClient, ApiError};
+use crate::objects::FIRST_READ_TIMEOUT;
+use orlop_apimachinery::{Object, Reason};
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::core::v1::ConfigMap;
 
 /// The key of the store's ID in the ConfigMap `kube-public/cluster-info`.
 pub const STORE_ID: &str = "store-id";
-
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 
 /// The store in which the Node was last seen.
 #[derive(Default)]
@@ -43,8 +42,9 @@ impl LastSeen {
 }
 
 async fn store_id(client: &dyn ApiClient) -> Result<Option<String>, ApiError> {
-    match api::get(client, &CONFIG_MAPS, "kube-public", "cluster-info").await {
-        Ok(info) => Ok(info.to_value()["data"][STORE_ID].as_str().map(str::to_owned)),
+    let config_maps = Api::<ConfigMap>::namespaced(client, "kube-public").with_timeout(FIRST_READ_TIMEOUT);
+    match config_maps.get("cluster-info").await {
+        Ok(info) => Ok(info.data.and_then(|mut data| data.remove(STORE_ID))),
         Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => Ok(None),
         Err(error) => Err(error),
     }

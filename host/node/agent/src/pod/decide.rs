@@ -9,7 +9,7 @@ use super::model::{Claims, Stop, StopKind, Volumes, spec_hash};
 use super::model::{ContainerModel, FailedProbe, Image, Op, PodModel, Removal, Role, SandboxOp, State};
 use super::restart_all;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Container;
+use orlop_types::core::v1::Container;
 
 #[cfg(test)]
 mod tests;
@@ -440,7 +440,7 @@ fn restart_unhealthy(m: &PodModel, now: Timestamp, plan: &mut Plan) {
         if !instance.is_live() {
             continue;
         }
-        let probe_grace = |probe: Option<&k8s_openapi::api::core::v1::Probe>| {
+        let probe_grace = |probe: Option<&orlop_types::core::v1::Probe>| {
             probe.and_then(|p| p.termination_grace_period_seconds).unwrap_or_else(|| m.grace())
         };
         let (grace, why) = match c.health.failed {

@@ -2,7 +2,7 @@
 //! and are independent of the other containers.
 
 use super::model::{ContainerModel, PodModel, Role, State, spec_of};
-use k8s_openapi::api::core::v1::{Container, EphemeralContainer, PodSpec};
+use orlop_types::core::v1::{Container, EphemeralContainer, PodSpec};
 use std::borrow::Cow;
 
 /// Converts an ephemeral container to a regular one, dropping its target.

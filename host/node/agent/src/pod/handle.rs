@@ -3,7 +3,7 @@
 use crate::pod::probe::metrics::ProbeMetrics;
 use crate::volumes::mounted::Mounted;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
+use orlop_types::core::v1::{ContainerStatus, Pod, PodStatus};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

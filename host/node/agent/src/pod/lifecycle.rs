@@ -1,8 +1,8 @@
 //! Lifecycle hooks: postStart and preStop.
 
 use super::probe::http;
-use k8s_openapi::api::core::v1::{Container, LifecycleHandler};
 use orlop_container::{Runtime, RuntimeError};
+use orlop_types::core::v1::{Container, LifecycleHandler};
 use std::net::IpAddr;
 use std::time::Duration;
 

@@ -8,8 +8,8 @@ use super::ephemeral::as_container;
 use super::resize::{PendingResize, Resizing};
 use crate::shutdown::interruption::Interruption;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use orlop_container::cri::ContainerUser;
+use orlop_types::core::v1::{Container, Pod, PodSpec};
 use std::borrow::Cow;
 use std::sync::Arc;
 

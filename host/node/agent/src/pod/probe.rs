@@ -7,10 +7,10 @@
 use super::backoff::signed_delay;
 use super::model::{FailedProbe, PodModel, Role};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Container, Probe};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use orlop_apimachinery::ErrorChain;
 use orlop_container::Runtime;
+use orlop_types::IntOrString;
+use orlop_types::core::v1::{Container, Probe};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,19 +4,16 @@
 //! obsolete fields are set to null, and obsolete addresses, which merge by key, are deleted explicitly. The pod's UID
 //! is a precondition, so that a status never reaches another pod with the same name.
 
-use k8s_openapi::api::core::v1::PodStatus;
-use orlop_apimachinery::json;
+use orlop_types::core::v1::{PodCondition, PodStatus};
 use serde_json::{Map, Value, json};
 
-/// Fields of `status` that the node owns besides conditions.
-const OWNED_FIELDS: [&str; 15] = [
+/// Fields of `status` that the node owns besides conditions and the lists of addresses.
+const OWNED_FIELDS: [&str; 13] = [
     "phase",
     "reason",
     "message",
     "hostIP",
-    "hostIPs",
     "podIP",
-    "podIPs",
     "startTime",
     "qosClass",
     "initContainerStatuses",
@@ -31,59 +28,48 @@ const OWNED_FIELDS: [&str; 15] = [
 const TRANSIENT_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
 /// Returns the body of the patch, or `None` if `current` is already up to date.
-pub(crate) fn status_patch(uid: &str, current: &Value, wanted: &PodStatus) -> Option<Value> {
-    let Ok(Value::Object(wanted)) = serde_json::to_value(wanted) else { return None };
-    let empty = Map::new();
-    let current = current.as_object().unwrap_or(&empty);
-    let mut status = Map::new();
-    for field in OWNED_FIELDS {
-        let (old, new) = (current.get(field), wanted.get(field));
-        if equal(old, new) {
-            continue;
-        }
-        let value = match (field, new) {
-            ("podIPs" | "hostIPs", new) => merged_ips(old, new),
-            (_, Some(new)) => new.clone(),
-            (_, None) => Value::Null,
-        };
-        status.insert(field.to_owned(), value);
+pub(crate) fn status_patch(uid: &str, current: &PodStatus, wanted: &PodStatus) -> Option<Value> {
+    let old = json!(current);
+    let new = json!(wanted);
+    let changed = OWNED_FIELDS.into_iter().filter(|field| !equal(old.get(field), new.get(field)));
+    let mut status: Map<_, _> =
+        changed.map(|field| (field.to_owned(), new.get(field).cloned().into())).collect();
+
+    if current.pod_ips != wanted.pod_ips {
+        let [old, new] =
+            [current, wanted].map(|it| it.pod_ips.iter().flatten().map(|it| it.ip.as_str()).collect());
+        status.insert("podIPs".to_owned(), merged_ips(old, new));
     }
-    let changed: Vec<Value> = wanted
-        .get("conditions")
-        .into_iter()
-        .flat_map(json::items)
-        .filter(|new| {
-            !current
-                .get("conditions")
-                .into_iter()
-                .flat_map(json::items)
-                .any(|old| old["type"] == new["type"] && conditions_equal(old, new))
-        })
-        .map(|new| {
-            // Conditions merge by key, so fields that are now absent must be cleared.
-            let mut new = new.clone();
-            if let Some(fields) = new.as_object_mut() {
-                for field in ["reason", "message"] {
-                    fields.entry(field).or_insert(Value::Null);
-                }
+    if current.host_ips != wanted.host_ips {
+        let [old, new] =
+            [current, wanted].map(|it| it.host_ips.iter().flatten().map(|it| it.ip.as_str()).collect());
+        status.insert("hostIPs".to_owned(), merged_ips(old, new));
+    }
+
+    let [old, new] = [current, wanted].map(|it| it.conditions.as_deref().unwrap_or_default());
+    let conditions = merged_conditions(old, new);
+    if !conditions.is_empty() {
+        status.insert("conditions".to_owned(), Value::Array(conditions));
+    }
+
+    (!status.is_empty()).then(|| json!({"metadata": {"uid": uid}, "status": status}))
+}
+
+fn merged_conditions(old: &[PodCondition], new: &[PodCondition]) -> Vec<Value> {
+    let changed = new.iter().filter(|new| !old.iter().any(|old| conditions_equal(old, new))).map(|new| {
+        // Conditions merge by key, so fields that are now absent must be cleared.
+        let mut new = json!(new);
+        if let Some(fields) = new.as_object_mut() {
+            for field in ["reason", "message"] {
+                fields.entry(field).or_insert(Value::Null);
             }
-            new
-        })
-        .collect();
-    let is_there =
-        |list: Option<&Value>, kind: &str| list.into_iter().flat_map(json::items).any(|c| c["type"] == kind);
-    let over = TRANSIENT_CONDITIONS
-        .iter()
-        .filter(|kind| is_there(current.get("conditions"), kind) && !is_there(wanted.get("conditions"), kind))
-        .map(|kind| json!({"type": kind, "$patch": "delete"}));
-    let changed: Vec<Value> = changed.into_iter().chain(over).collect();
-    if !changed.is_empty() {
-        status.insert("conditions".to_owned(), Value::Array(changed));
-    }
-    if status.is_empty() {
-        return None;
-    }
-    Some(json!({"metadata": {"uid": uid}, "status": status}))
+        }
+        new
+    });
+
+    let has = |conditions: &[PodCondition], type_: &str| conditions.iter().any(|it| it.type_ == type_);
+    let over = TRANSIENT_CONDITIONS.into_iter().filter(|type_| has(old, type_) && !has(new, type_));
+    changed.chain(over.map(|type_| json!({"type": type_, "$patch": "delete"}))).collect()
 }
 
 fn equal(old: Option<&Value>, new: Option<&Value>) -> bool {
@@ -108,20 +94,17 @@ fn without_empty(value: &Value) -> Value {
     }
 }
 
-fn conditions_equal(old: &Value, new: &Value) -> bool {
-    ["status", "reason", "message", "observedGeneration"].iter().all(|f| equal(old.get(f), new.get(f)))
+fn conditions_equal(old: &PodCondition, new: &PodCondition) -> bool {
+    old.type_ == new.type_
+        && old.status == new.status
+        && old.reason == new.reason
+        && old.message == new.message
+        && old.observed_generation == new.observed_generation
 }
 
-fn merged_ips(old: Option<&Value>, new: Option<&Value>) -> Value {
-    let list = |v: Option<&Value>| v.and_then(Value::as_array).cloned().unwrap_or_default();
-    let (old, mut new) = (list(old), list(new));
-    let gone: Vec<Value> = old
-        .iter()
-        .filter(|o| !new.iter().any(|n| n["ip"] == o["ip"]))
-        .map(|o| json!({"ip": o["ip"], "$patch": "delete"}))
-        .collect();
-    new.extend(gone);
-    Value::Array(new)
+fn merged_ips(old: Vec<&str>, new: Vec<&str>) -> Value {
+    let gone = old.into_iter().filter(|ip| !new.contains(ip)).map(|ip| json!({"ip": ip, "$patch": "delete"}));
+    new.iter().map(|ip| json!({"ip": ip})).chain(gone).collect()
 }
 
 #[cfg(test)]
@@ -137,7 +120,7 @@ mod tests {
         let s = json!({"phase": "Running", "podIPs": [{"ip": "10.0.0.1"}], "conditions": [
             {"type": "Ready", "status": "True"}, {"type": "example.com/gate", "status": "True"}
         ]});
-        assert_eq!(status_patch("u", &s, &status(s.clone())), None);
+        assert_eq!(status_patch("u", &status(s.clone()), &status(s)), None);
     }
 
     #[test]
@@ -147,7 +130,7 @@ mod tests {
         ]});
         let new = status(json!({"phase": "Running", "podIP": "10.0.0.2", "podIPs": [{"ip": "10.0.0.2"}],
             "conditions": [{"type": "Ready", "status": "True"}]}));
-        let patch = status_patch("u", &old, &new).unwrap();
+        let patch = status_patch("u", &status(old), &new).unwrap();
         assert_eq!(
             patch,
             json!({"metadata": {"uid": "u"}, "status": {

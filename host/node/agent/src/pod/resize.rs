@@ -9,10 +9,10 @@ use super::model::spec_of;
 use crate::qos::{milli_request_of, requests_of};
 use crate::quantity::{bytes_of, cpu_millis};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodStatus, ResourceRequirements};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_apimachinery::quantity::{self, Format};
 use orlop_container::cri::LinuxContainerResources;
+use orlop_types::QuantityText as Quantity;
+use orlop_types::core::v1::{Container, Pod, PodSpec, PodStatus, ResourceRequirements};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

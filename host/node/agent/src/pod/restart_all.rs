@@ -6,7 +6,7 @@
 
 use super::model::{ContainerModel, Op, PodModel, Role, State};
 use jiff::SignedDuration;
-use k8s_openapi::api::core::v1::Container;
+use orlop_types::core::v1::Container;
 
 /// Annotation of a container: its epoch, unless that is 0.
 pub(crate) const EPOCH: &str = "orlop.dev/restart-epoch";

@@ -8,9 +8,9 @@ use super::model::{ContainerModel, Image, Instance, PodModel, Role, State, spec_
 use super::restart_all;
 use crate::qos;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1 as core;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use orlop_apimachinery::duration::GoDuration;
+use orlop_types::core::v1 as core;
+use orlop_types::meta::v1::Time;
 use std::net::IpAddr;
 
 #[cfg(test)]

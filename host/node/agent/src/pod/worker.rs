@@ -25,15 +25,15 @@ use crate::images::ImagePuller;
 use crate::node_facts::NodeFacts;
 use crate::volumes::mounted::Mounted;
 use crate::volumes::{VolumeSet, follows_api};
-use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use ipnet::Ipv4Net;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::ApiClient;
+use orlop_client::{Api, Patch};
+use orlop_types::core::v1::{Pod, PodStatus};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -447,8 +447,7 @@ impl Worker {
         if self.frozen || self.model.stop.is_some_and(|s| s.kind == StopKind::Gone) {
             return None;
         }
-        let current = serde_json::to_value(&api.status).ok()?;
-        status_patch(&api.uid, &current, status)
+        status_patch(&api.uid, &api.status, status)
     }
 
     /// Returns whether there is a status to write that the API server has not permanently rejected.
@@ -484,8 +483,8 @@ impl Worker {
         let deps = self.deps.clone();
         let (namespace, name) = (self.model.namespace().to_owned(), self.model.name().to_owned());
         self.ops.push(Box::pin(async move {
-            let body = Bytes::from(patch.to_string());
-            let result = crate::api::patch_status(deps.client.as_ref(), &namespace, &name, body).await;
+            let pods = Api::<Pod>::namespaced(&*deps.client, &namespace);
+            let result = pods.patch_status(&name, Patch::strategic(patch.clone())).await;
             Outcome::StatusSent { patch, result }
         }));
         None

@@ -9,28 +9,26 @@
 //! Source: `pkg/kubelet/server/auth.go` and the defaults of `KubeletConfiguration`.
 
 use super::Server;
-use crate::api::{is_permanent, timed_out};
 use crate::config::{CertificateUser, User};
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, header};
-use orlop_apimachinery::{Gvr, json};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_serving::Peer;
+use orlop_types::Kind;
+use orlop_types::authentication::v1::{TokenReview, UserInfo};
+use orlop_types::authorization::v1::SubjectAccessReview;
+use orlop_types::prelude::*;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-static TOKEN_REVIEWS: Gvr = Gvr::new("authentication.k8s.io", "v1", "tokenreviews");
-static ACCESS_REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
 
 /// `authentication.webhook.cacheTTL`
 const TOKEN_TTL: Duration = Duration::from_secs(120);
@@ -181,10 +179,10 @@ impl Access {
             "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "metadata": {}, "spec": {"token": token},
         });
         let last = self.tokens.last(&digest);
-        let status = match self.review(&TOKEN_REVIEWS, &body, last.is_some()).await {
-            Ok(status) => status,
+        let status = match self.review::<TokenReview>(&body, last.is_some()).await {
+            Ok(review) => review.status.unwrap_or_default(),
             Err(error) => {
-                if let Some(user) = last.filter(|_| !is_permanent(&error)) {
+                if let Some(user) = last.filter(|_| error.is_transient()) {
                     let now = Instant::now();
                     self.tokens.put(digest, user.clone(), now + UNAVAILABLE_TTL, now);
                     return Some(user);
@@ -193,11 +191,11 @@ impl Access {
                 return None;
             }
         };
-        if status["authenticated"] != true {
+        if status.authenticated != Some(true) {
             self.tokens.0.lock().remove(&digest);
             return None;
         }
-        let user = Arc::new(user_of(&status["user"])?);
+        let user = Arc::new(user_of(status.user?)?);
         let now = Instant::now();
         self.tokens.put(digest, user.clone(), now + TOKEN_TTL, now);
         Some(user)
@@ -219,9 +217,9 @@ impl Access {
             },
         });
         let last = self.decisions.last(&access_request);
-        let allowed = match (self.review(&ACCESS_REVIEWS, &body, last.is_some()).await, last) {
-            (Ok(status), _) => status["allowed"] == true,
-            (Err(error), Some(last)) if !is_permanent(&error) => {
+        let allowed = match (self.review::<SubjectAccessReview>(&body, last.is_some()).await, last) {
+            (Ok(review), _) => review.status().allowed,
+            (Err(error), Some(last)) if error.is_transient() => {
                 let now = Instant::now();
                 self.decisions.put(access_request, last, now + UNAVAILABLE_TTL, now);
                 return Ok(last);
@@ -236,16 +234,11 @@ impl Access {
         Ok(allowed)
     }
 
-    /// Creates a review and returns its status. A short timeout applies if a previous result is `known`.
-    async fn review(&self, gvr: &Gvr, review: &Value, known: bool) -> Result<Value, ApiError> {
-        let (at, options) = (ResourceRef::new(gvr, "", ""), WriteOptions::default());
-        let asked = self.client.create(at, Bytes::from(review.to_string()), &options);
-        let value = if known {
-            tokio::time::timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err(timed_out()))?
-        } else {
-            asked.await?
-        };
-        Ok(value.to_value()["status"].take())
+    /// Submits a review. A short timeout applies if a previous result is `known`.
+    async fn review<K: Kind>(&self, review: &Value, known: bool) -> Result<K, ApiError> {
+        let reviews = Api::<K>::all(&*self.client);
+        let reviews = if known { reviews.with_timeout(TIMEOUT) } else { reviews };
+        reviews.review(review).await
     }
 }
 
@@ -257,18 +250,13 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
 }
 
-fn user_of(value: &Value) -> Option<User> {
-    let text = |value: &Value| json::text(value).to_owned();
-    let texts = |value: &Value| json::items(value).map(text).collect::<Vec<_>>();
-    let extra: BTreeMap<_, _> =
-        value["extra"].as_object().into_iter().flatten().map(|(k, v)| (k.clone(), texts(v))).collect();
-    let user = User {
-        name: text(&value["username"]),
-        uid: text(&value["uid"]),
-        groups: texts(&value["groups"]),
-        extra,
-    };
-    (!user.name.is_empty()).then_some(user)
+fn user_of(info: UserInfo) -> Option<User> {
+    Some(User {
+        name: info.username.filter(|name| !name.is_empty())?,
+        uid: info.uid.unwrap_or_default(),
+        groups: info.groups.unwrap_or_default(),
+        extra: info.extra.unwrap_or_default(),
+    })
 }
 
 /// The API's verb for a method; other methods have none, which only `*` allows.

@@ -2,13 +2,13 @@
 
 use super::Server;
 use super::routes::{ErrorResponse, HandlerResult, json_response};
-use crate::state_file;
 use crate::static_pods::{MAX_BYTES, parse, received};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use http::StatusCode;
 use orlop_apimachinery::ErrorChain;
+use orlop_record::{Bare, Record};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -26,7 +26,7 @@ pub(super) async fn list(State(server): State<Server>) -> HandlerResult {
     let files = std::fs::read_dir(received(&server.config)).into_iter().flatten().flatten();
     let items: Vec<Value> = files
         .filter(|file| file.file_name().to_string_lossy().starts_with(PREFIX))
-        .filter_map(|file| state_file::read(&file.path()))
+        .filter_map(|file| Some(Bare::read_file_or_warn(&file.path())?.0))
         .collect();
     Ok(json_response(&json!({"apiVersion": "v1", "kind": "PodList", "items": items})))
 }
@@ -46,10 +46,8 @@ pub(super) async fn push(State(server): State<Server>, body: Body) -> HandlerRes
         .to_value()
         .map_err(bad)?;
     let (namespace, name) = manifest.key;
-    let kept = state_file::write_manifest(
-        &file(&server, &namespace, pod["metadata"]["name"].as_str().unwrap_or_default()),
-        &pod,
-    );
+    let path = file(&server, &namespace, pod["metadata"]["name"].as_str().unwrap_or_default());
+    let kept = Bare(pod).write_file_and_directory(&path);
     kept.map_err(|e| (StatusCode::INSUFFICIENT_STORAGE, format!("cannot save the manifest: {e}\n")))?;
     Ok((StatusCode::ACCEPTED, format!("{namespace}/{name}\n")).into_response())
 }

@@ -7,16 +7,6 @@ use crate::volumes::space;
 use axum::extract::State;
 use orlop_telemetry::metrics::{Exposition, Server as Which, Snapshot};
 
-/// Each metric with its field in `/stats/summary`.
-const VOLUME_STATS: [(&str, &str); 6] = [
-    ("kubelet_volume_stats_available_bytes", "availableBytes"),
-    ("kubelet_volume_stats_capacity_bytes", "capacityBytes"),
-    ("kubelet_volume_stats_used_bytes", "usedBytes"),
-    ("kubelet_volume_stats_inodes_free", "inodesFree"),
-    ("kubelet_volume_stats_inodes", "inodes"),
-    ("kubelet_volume_stats_inodes_used", "inodesUsed"),
-];
-
 pub(super) async fn metrics(State(server): State<Server>) -> String {
     let all: Vec<PodSnapshot> = server.registry.all().iter().map(|h| h.published()).collect();
     let (mut out, mut seen) = (Exposition::default(), std::collections::HashSet::new());
@@ -26,8 +16,15 @@ pub(super) async fn metrics(State(server): State<Server>) -> String {
             if seen.insert((namespace, claim.claim.clone())) {
                 let labels = [("namespace", namespace), ("persistentvolumeclaim", &claim.claim)];
                 let stats = super::stats::filesystem(&claim.space);
-                for (name, field) in VOLUME_STATS {
-                    out.gauge(name, "", &labels, stats[field].as_f64().unwrap_or_default());
+                for (name, value) in [
+                    ("kubelet_volume_stats_available_bytes", stats.available_bytes as f64),
+                    ("kubelet_volume_stats_capacity_bytes", stats.capacity_bytes as f64),
+                    ("kubelet_volume_stats_used_bytes", stats.used_bytes as f64),
+                    ("kubelet_volume_stats_inodes_free", stats.inodes_free as f64),
+                    ("kubelet_volume_stats_inodes", stats.inodes as f64),
+                    ("kubelet_volume_stats_inodes_used", stats.inodes_used as f64),
+                ] {
+                    out.gauge(name, "", &labels, value);
                 }
             }
         }

@@ -243,9 +243,15 @@ fn exit_status(result: &Result<i32, RuntimeError>) -> Vec<u8> {
 }
 
 fn terminal_size(data: &[u8]) -> Option<TerminalSize> {
-    let value: serde_json::Value = serde_json::from_slice(data).ok()?;
-    let side = |name: &str| value[name].as_u64().and_then(|n| u16::try_from(n).ok());
-    Some(TerminalSize { width: side("Width")?, height: side("Height")? })
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Resize {
+        width: u16,
+        height: u16,
+    }
+
+    let Resize { width, height } = serde_json::from_slice(data).ok()?;
+    Some(TerminalSize { width, height })
 }
 
 /// What a client sends to a command.

@@ -3,7 +3,6 @@
 mod session;
 
 use super::Server;
-use crate::api::{NODES, VOLUMES};
 use crate::config::NodeConfig;
 use crate::volumes::local_path::archive::{ArchiveError, Archiver};
 use crate::volumes::local_path::kept;
@@ -15,8 +14,9 @@ use http::StatusCode;
 use orlop_apimachinery::local_path::PersistentVolume;
 use orlop_apimachinery::{ErrorChain, Status};
 use orlop_client::transfer::{Operation, RETRY_TIMEOUT, VolumeReport};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_container::RuntimeError;
+use orlop_types::core::v1 as core;
 use parking_lot::Mutex;
 use session::{Session, SessionError};
 use std::collections::HashMap;
@@ -131,10 +131,10 @@ fn session(server: &Server, id: String, number: u64, body: &[u8]) -> Result<Arc<
 
 /// Returns the PersistentVolumes that pods can use on this node.
 async fn usable_volumes(client: &dyn ApiClient, node: &str) -> Result<Vec<PersistentVolume>, TransferError> {
-    let node = client.get(ResourceRef::new(&NODES, "", node)).await?;
+    let node = Api::<core::Node>::all(client).undecoded().get(node).await?;
 
     let mut volumes = Vec::new();
-    for object in client.list(&VOLUMES, &ListOptions::default()).await?.items {
+    for object in Api::<core::PersistentVolume>::all(client).undecoded().list().await? {
         let volume = PersistentVolume::of(&object).map_err(ArchiveError::Decode)?;
         volumes.extend(volume.is_usable_on(&node).then_some(volume));
     }
@@ -149,7 +149,8 @@ fn perform(
     output: &mut dyn Write,
 ) -> Result<(), TransferError> {
     let (runtime, Transfers { client, spool, .. }) = (tokio::runtime::Handle::current(), &*server.transfers);
-    let volume = |name: &str| runtime.block_on(client.get(ResourceRef::new(&VOLUMES, "", name)));
+    let persistent_volumes = Api::<core::PersistentVolume>::all(&**client).undecoded();
+    let volume = |name: &str| runtime.block_on(persistent_volumes.get(name));
     let archiver = Archiver { config: &server.config, pods: &server.registry, runtime: &*server.runtime };
     let find_orphans = |scope| runtime.block_on(orphans::find(&server.config, &**client, scope));
     let list_kept =

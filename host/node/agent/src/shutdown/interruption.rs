@@ -1,9 +1,9 @@
 //! Records which containers a shutdown stops, so that the next boot does not report their exits as their own.
 
-use crate::state_file;
 use jiff::Timestamp;
 use orlop_container::Runtime;
 use orlop_container::cri::ContainerState;
+use orlop_record::{Member, Record};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
@@ -17,6 +17,11 @@ pub(crate) struct Interruption {
     pub(crate) time: Timestamp,
     /// The IDs of the containers that were running.
     containers: Vec<Box<str>>,
+}
+
+impl Record for Interruption {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 impl Interruption {
@@ -35,7 +40,7 @@ impl Interruption {
 
         let file = pod_dir.join(FILE);
         let record = Self { time: Timestamp::now(), containers };
-        let written = tokio::task::spawn_blocking(move || state_file::write(&file, &record)).await;
+        let written = tokio::task::spawn_blocking(move || record.write_file_and_directory(&file)).await;
         if let Err(error) = written.map_err(std::io::Error::other).flatten() {
             tracing::warn!(path = %pod_dir.display(), %error, "cannot record that the shutdown stops a pod");
         }
@@ -45,7 +50,7 @@ impl Interruption {
     /// removed: that container may yet fail by itself. Blocks.
     pub(crate) fn recover(pod_dir: &Path, is_running: impl Fn(&str) -> bool) -> Option<Self> {
         let file = pod_dir.join(FILE);
-        let record: Self = state_file::read(&file)?;
+        let record = Self::read_file_or_warn(&file)?;
         if !record.containers.iter().any(|id| is_running(id)) {
             return Some(record);
         }

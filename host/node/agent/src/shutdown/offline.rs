@@ -2,17 +2,17 @@
 
 use super::interruption::Interruption;
 use super::{Progress, in_order};
-use crate::checkpoint;
 use crate::container::config::POD_GRACE;
 use crate::container::sandbox::{POD_NAME, POD_NAMESPACE, POD_UID};
 use crate::pod::actions::containers::KillInputs;
 use crate::pod::model::{PodModel, Role, is_critical};
 use crate::static_pods::MIRROR;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Pod;
-use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_container::cri::{Container, ContainerFilter, ContainerState};
 use orlop_container::{Runtime, RuntimeError};
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 struct RunningPod {
     /// `NAMESPACE/NAME`
     name: String,
-    /// Its spec is empty if the node has no checkpoint of the pod.
+    /// Its spec is empty if the node has not saved the pod.
     model: PodModel,
     is_critical: bool,
     /// In seconds.
@@ -30,16 +30,18 @@ struct RunningPod {
     containers: Vec<Container>,
 }
 
-/// Stops all containers in `runtime`, each within the grace period of its pod. `root_dir` is the agent's directory.
+/// Stops all containers in `runtime`, each within the grace period of its pod. `root_dir` is the agent's directory,
+/// and `saved_pods` are the pods that it has last seen.
 ///
 /// # Errors
 /// The runtime's first error, after all other containers have been stopped.
 pub async fn stop_containers(
     root_dir: &Path,
+    saved_pods: &[Arc<Object>],
     runtime: &dyn Runtime,
     report: &(dyn Fn(Progress) + Sync),
 ) -> Result<(), RuntimeError> {
-    let pods = running_pods(root_dir, runtime).await?;
+    let pods = running_pods(saved_pods, runtime).await?;
     let (critical, regular): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pod.is_critical);
 
     let mut results = Vec::new();
@@ -50,7 +52,10 @@ pub async fn stop_containers(
     results.into_iter().collect()
 }
 
-async fn running_pods(root_dir: &Path, runtime: &dyn Runtime) -> Result<Vec<RunningPod>, RuntimeError> {
+async fn running_pods(
+    saved_pods: &[Arc<Object>],
+    runtime: &dyn Runtime,
+) -> Result<Vec<RunningPod>, RuntimeError> {
     let mut by_pod = BTreeMap::<_, Vec<_>>::new();
     for container in runtime.list_containers(ContainerFilter::default()).await? {
         if matches!(container.state, ContainerState::Running | ContainerState::Unknown) {
@@ -58,7 +63,7 @@ async fn running_pods(root_dir: &Path, runtime: &dyn Runtime) -> Result<Vec<Runn
         }
     }
 
-    let mut specs = checkpointed_pods(root_dir);
+    let mut specs = by_uid(saved_pods);
     let pods = by_pod.into_iter().map(|(uid, containers)| {
         let uid = uid.unwrap_or_default();
         RunningPod::new(&uid, specs.remove(&uid).unwrap_or_default(), containers)
@@ -67,10 +72,10 @@ async fn running_pods(root_dir: &Path, runtime: &dyn Runtime) -> Result<Vec<Runn
 }
 
 /// Returns the last known pods by the UID that their containers have. A static pod is known by its mirror.
-fn checkpointed_pods(root_dir: &Path) -> HashMap<String, Pod> {
-    let objects = checkpoint::pods_in(&root_dir.join(checkpoint::DIRECTORY));
+fn by_uid(objects: &[Arc<Object>]) -> HashMap<String, Pod> {
     let pods = objects.iter().filter_map(|object| {
-        let pod: Pod = object.parse().ok()?;
+        // The containers of a pod that cannot be decoded are stopped without hooks.
+        let pod = Pod::decode(object).ok()?;
         Some((static_uid(&pod).unwrap_or(object.uid()).to_owned(), pod))
     });
     pods.collect()
@@ -133,7 +138,7 @@ impl RunningPod {
         }
     }
 
-    /// The address for HTTP hooks. The one in the checkpoint may be that of an earlier sandbox.
+    /// The address for HTTP hooks. The one in the saved pod may be that of an earlier sandbox.
     async fn ip(&self, runtime: &dyn Runtime) -> Option<IpAddr> {
         if self.model.spec().host_network == Some(true) {
             return self.model.pod.status.as_ref()?.host_ip.as_ref()?.parse().ok();

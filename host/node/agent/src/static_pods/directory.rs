@@ -2,13 +2,14 @@
 
 use super::{MAX_BYTES, Manifest, ManifestError, StaticPod, parse};
 use crate::config::NodeConfig;
+use crate::fstab;
 use crate::pod::model::PodKey;
-use crate::{fstab, state_file};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::ErrorChain;
 use orlop_policy_file::directory::{DirectoryId, identify};
 use orlop_policy_file::{truncation, writers};
+use orlop_record::{Member, Record};
 use serde::{Deserialize, Serialize};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -32,6 +33,11 @@ struct LastValid {
     missing: BTreeSet<PathBuf>,
 }
 
+impl Record for LastValid {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
+}
+
 pub(super) struct Directory {
     path: PathBuf,
     /// The file in which `last_valid` survives a restart.
@@ -44,7 +50,7 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn open(path: PathBuf, record: PathBuf) -> Self {
-        let mut last_valid: LastValid = state_file::read(&record).unwrap_or_default();
+        let mut last_valid = LastValid::read_file_or_warn(&record).unwrap_or_default();
         last_valid.manifests.retain(|manifest, _| manifest.starts_with(&path));
         last_valid.missing.retain(|manifest| manifest.starts_with(&path));
         Self { path, record, last_valid, is_saved: true, errors: BTreeMap::new() }
@@ -168,7 +174,7 @@ impl Directory {
         }
 
         self.last_valid = valid;
-        let result = state_file::write(&self.record, &self.last_valid);
+        let result = self.last_valid.write_file_and_directory(&self.record);
         self.is_saved = result.is_ok();
         result
     }

@@ -4,8 +4,8 @@ use super::{MAX_BYTES, ManifestError, parse, received};
 use crate::config::NodeConfig;
 use crate::config::manifest_url::ManifestUrl;
 use crate::events::{Recorder, Severity, Subject};
-use crate::state_file;
 use orlop_apimachinery::ErrorChain;
+use orlop_record::{Bare, Record};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -124,7 +124,7 @@ fn store(config: &NodeConfig, text: &[u8]) -> Result<(), UrlError> {
             let (namespace, name) = parse(pod.to_string().as_bytes(), &directory, config)
                 .map_err(|source| UrlError::Pod { position: files.len() + 1, source })?
                 .key;
-            if files.insert(format!("{PREFIX}{namespace}_{name}.json"), pod).is_some() {
+            if files.insert(format!("{PREFIX}{namespace}_{name}.json"), Bare(pod)).is_some() {
                 return Err(UrlError::Duplicate { namespace, name });
             }
             if files.len() > config.max_pods as usize {
@@ -140,7 +140,7 @@ fn store(config: &NodeConfig, text: &[u8]) -> Result<(), UrlError> {
     let mut past = names.filter(|name| name.starts_with(PREFIX) && !files.contains_key(name));
     past.try_for_each(|name| std::fs::remove_file(directory.join(name)))
         .and_then(|()| {
-            files.iter().try_for_each(|(name, pod)| state_file::write_manifest(&directory.join(name), pod))
+            files.iter().try_for_each(|(name, pod)| pod.write_file_and_directory(&directory.join(name)))
         })
         .map_err(|source| UrlError::Write { path: directory.clone(), source })
 }

@@ -25,7 +25,7 @@ async fn pods_that_do_not_fit_are_rejected() {
     let refused = c.until("early", "it is rejected", |p| p["status"]["phase"] == "Failed").await;
     assert_eq!(refused["status"]["reason"], "NodeAffinity");
     let label = json!({"metadata": {"labels": {"disk": "ssd"}}}).to_string();
-    let (at, how) = (ResourceRef::new(&crate::api::NODES, "", "node-a"), orlop_client::PatchType::Merge);
+    let (at, how) = (ResourceRef::new(&NODES, "", "node-a"), orlop_client::PatchType::Merge);
     c.client().patch(at, how, label.into(), &orlop_client::WriteOptions::default()).await.unwrap();
     c.create("late", ssd);
     c.until_ready("late").await;

@@ -19,7 +19,7 @@ fn dependent() -> Value {
 fn with_map(c: &Cluster) {
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": "m", "namespace": "default"}, "data": {"a": "1"}});
-    c.api.put(&Gvr::new("", "v1", "configmaps"), map).unwrap();
+    c.api.put(&CONFIG_MAPS, map).unwrap();
 }
 
 /// Checks that the only container restarts with the same configuration.
@@ -54,7 +54,7 @@ async fn pods_keep_running_while_the_api_is_unreachable() {
 }
 
 #[tokio::test]
-async fn an_agent_that_starts_offline_runs_its_checkpointed_pods() {
+async fn an_agent_that_starts_offline_runs_its_saved_pods() {
     let mut c = Cluster::new();
     with_map(&c);
     c.start();
@@ -84,7 +84,7 @@ async fn an_agent_that_starts_offline_runs_its_checkpointed_pods() {
     })
     .await;
     eventually("the other one ends", || c.runtime.running("g").is_empty()).await.unwrap();
-    let records = |uid: &str| c.config.checkpoint_dir().join(uid).exists();
+    let records = |uid: &str| c.saved_pods().iter().any(|pod| pod.uid() == uid);
     eventually("and is forgotten", || !records(&gone)).await.unwrap();
     assert!(records(&uid));
     c.delete("web").await;
@@ -101,18 +101,16 @@ async fn a_node_is_ready_as_soon_as_its_runtime_is() {
     c.lose_api();
     c.start();
     c.api.pass();
-    let nodes = Gvr::new("", "v1", "nodes");
-    let node = || c.api.peek(&nodes, "", "node-a").map(|o| o.to_value()).unwrap_or_default();
+    let node = || c.api.peek(&NODES, "", "node-a").map(|o| o.to_value()).unwrap_or_default();
     eventually("it is registered", || node()["status"]["conditions"].is_array()).await.unwrap();
     assert!(!ready(&node()));
     assert!(node()["spec"].get("podCIDR").is_none());
     c.runtime.set_network(true);
     eventually("it is Ready", || ready(&node())).await.unwrap();
-    let leases = Gvr::new("coordination.k8s.io", "v1", "leases");
-    eventually("its Lease is there", || c.api.peek(&leases, "kube-node-lease", "node-a").is_some())
+    eventually("its Lease is there", || c.api.peek(&LEASES, "kube-node-lease", "node-a").is_some())
         .await
         .unwrap();
-    let lease = c.api.peek(&leases, "kube-node-lease", "node-a").unwrap().to_value();
+    let lease = c.api.peek(&LEASES, "kube-node-lease", "node-a").unwrap().to_value();
     assert_eq!(lease["metadata"]["ownerReferences"][0]["uid"], node()["metadata"]["uid"]);
     assert_eq!(lease["spec"]["leaseDurationSeconds"], 40);
     c.stop().await;

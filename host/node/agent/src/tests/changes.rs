@@ -5,8 +5,6 @@ use orlop_client::ApiError;
 use std::path::PathBuf;
 use std::time::Duration;
 
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-
 /// A started node that refreshes volumes only after a change.
 fn node() -> Cluster {
     let mut c = Cluster::new();

@@ -8,9 +8,9 @@ use crate::events::Recorder;
 use crate::pod_resources::ListResponse;
 use crate::registration::PluginInfo;
 use futures::{StreamExt, stream};
-use orlop_apimachinery::Gvr;
 use orlop_grpc::{Call, Client, Reply, Status};
 use orlop_testkit::eventually;
+use orlop_types::resources::{RESOURCE_CLAIMS, RESOURCE_SLICES};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -102,7 +102,7 @@ fn allocate(c: &Cluster, claim: &str, device: &str, pod_uid: &str) {
         "apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": {"name": claim, "namespace": "default"},
         "status": {"allocation": {"devices": {"results": results}}, "reservedFor": [{"uid": pod_uid}]},
     });
-    c.api.put(&Gvr::new("resource.k8s.io", "v1", "resourceclaims"), claim).unwrap();
+    c.api.put(&RESOURCE_CLAIMS, claim).unwrap();
 }
 
 #[tokio::test]
@@ -193,7 +193,7 @@ async fn a_claim_is_prepared_once_for_each_boot_by_the_newest_endpoint() {
 
 #[tokio::test]
 async fn only_this_nodes_slices_of_stopped_drivers_are_deleted() {
-    let (c, slices) = (Cluster::new(), Gvr::new("resource.k8s.io", "v1", "resourceslices"));
+    let c = Cluster::new();
     for (name, node, driver) in
         [("kept", "node-a", "gpu.test"), ("other", "node-b", "dead"), ("wiped", "node-a", "dead")]
     {
@@ -201,7 +201,7 @@ async fn only_this_nodes_slices_of_stopped_drivers_are_deleted() {
             "apiVersion": "resource.k8s.io/v1", "kind": "ResourceSlice", "metadata": {"name": name},
             "spec": {"nodeName": node, "driver": driver},
         });
-        c.api.put(&slices, slice).unwrap();
+        c.api.put(&RESOURCE_SLICES, slice).unwrap();
     }
     let (drivers, driver) = (Drivers::new(Arc::default()), Driver::start(&c, "a.sock"));
     driver.client.connect().await.unwrap();
@@ -212,6 +212,9 @@ async fn only_this_nodes_slices_of_stopped_drivers_are_deleted() {
     tokio::spawn(SliceWiper { node_name: "node-a".into(), client: c.client(), drivers, recorder }.run());
     for wanted in [&["kept", "other", "wiped"][..], &["kept", "other"]] {
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(c.api.peek_all(&slices).iter().map(|slice| slice.name()).collect::<Vec<_>>(), wanted);
+        assert_eq!(
+            c.api.peek_all(&RESOURCE_SLICES).iter().map(|slice| slice.name()).collect::<Vec<_>>(),
+            wanted
+        );
     }
 }

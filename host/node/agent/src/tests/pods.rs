@@ -146,7 +146,6 @@ async fn init_containers_jobs_and_start_errors() {
 async fn missing_objects_are_reported_and_awaited() {
     let mut c = Cluster::new();
     c.start();
-    let maps = Gvr::new("", "v1", "configmaps");
     c.create(
         "env",
         json!({"containers": [{"name": "c", "image": "busybox:1",
@@ -169,13 +168,13 @@ async fn missing_objects_are_reported_and_awaited() {
     c.until_event("FailedMount", "MountVolume.SetUp failed for volume \"v\" : configmap \"m\" not found")
         .await;
     let map = |text: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m", "namespace": "default"}, "data": {"a": text}});
-    c.api.put(&maps, map("1")).unwrap();
+    c.api.put(&CONFIG_MAPS, map("1")).unwrap();
     c.until_ready("env").await;
     let vol = c.until_ready("vol").await;
     let uid = vol["metadata"]["uid"].as_str().unwrap();
     let file = c.config.pod_dir(uid).join("volumes/kubernetes.io~configmap/v/a");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "1");
-    c.api.modify(&maps, "default", "m", |m| m["data"]["a"] = json!("2"));
+    c.api.modify(&CONFIG_MAPS, "default", "m", |m| m["data"]["a"] = json!("2"));
     eventually("the volume follows", || std::fs::read_to_string(&file).is_ok_and(|t| t == "2"))
         .await
         .unwrap();
@@ -292,19 +291,17 @@ async fn many_pods_start_and_excess_pods_are_rejected() {
 async fn the_node_reports_itself() {
     let mut c = Cluster::new();
     c.start();
-    let nodes = Gvr::new("", "v1", "nodes");
-    let leases = Gvr::new("coordination.k8s.io", "v1", "leases");
-    eventually("it has a Lease", || c.api.peek(&leases, "kube-node-lease", "node-a").is_some())
+    eventually("it has a Lease", || c.api.peek(&LEASES, "kube-node-lease", "node-a").is_some())
         .await
         .unwrap();
-    let node = c.api.peek(&nodes, "", "node-a").unwrap().to_value();
+    let node = c.api.peek(&NODES, "", "node-a").unwrap().to_value();
     assert_eq!(node["metadata"]["labels"]["kubernetes.io/hostname"], "node-a");
     let ready =
         node["status"]["conditions"].as_array().unwrap().iter().find(|c| c["type"] == "Ready").unwrap();
     assert_eq!((&ready["status"], &ready["reason"]), (&json!("True"), &json!("KubeletReady")));
     assert_eq!(node["status"]["capacity"]["pods"], "110");
     assert_eq!(node["status"]["images"][0]["names"], json!(["busybox:1"]));
-    let lease = c.api.peek(&leases, "kube-node-lease", "node-a").unwrap().to_value();
+    let lease = c.api.peek(&LEASES, "kube-node-lease", "node-a").unwrap().to_value();
     assert_eq!(lease["spec"]["leaseDurationSeconds"], 40);
     c.stop().await;
 }
@@ -428,7 +425,7 @@ async fn a_force_deleted_pod_loses_its_grace_period() {
             eventually("the first signal", || c.runtime.count(&stop) > 0).await.unwrap();
         }
 
-        crate::api::delete_pod(c.client().as_ref(), "default", "web", &uid).await.unwrap();
+        crate::pods::delete_pod(c.client().as_ref(), "default", "web", &uid).await.unwrap();
         let is_short = || [1, 2].iter().any(|grace| c.runtime.calls().contains(&format!("{stop} {grace}")));
         eventually("a short grace period", is_short).await.unwrap();
         c.runtime.hold_stops(false);

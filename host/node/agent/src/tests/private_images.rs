@@ -12,7 +12,7 @@ fn put_secret(c: &Cluster, namespace: &str, password: &str) {
     let data = base64::engine::general_purpose::STANDARD.encode(config.to_string());
     let secret = json!({"apiVersion": "v1", "kind": "Secret",
         "metadata": {"name": "pull", "namespace": namespace}, "data": {".dockerconfigjson": data}});
-    c.api.put(&Gvr::new("", "v1", "secrets"), secret).unwrap();
+    c.api.put(&SECRETS, secret).unwrap();
 }
 
 fn spec(name: &str, policy: &str) -> Value {

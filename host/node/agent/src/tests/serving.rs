@@ -93,7 +93,7 @@ async fn logs_pods_and_exec() {
     let registry: Arc<Registry> = Arc::default();
 
     let server = test_server(&c, registry.clone(), &cancel);
-    let pod: k8s_openapi::api::core::v1::Pod = serde_json::from_value(c.pod("web").unwrap()).unwrap();
+    let pod: orlop_types::core::v1::Pod = serde_json::from_value(c.pod("web").unwrap()).unwrap();
     let id = c.runtime.running("c").remove(0);
     registry.put_for_tests(&uid, Arc::new(pod), "c", &id);
 

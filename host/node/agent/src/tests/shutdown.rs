@@ -1,7 +1,6 @@
 //! The node shuts down, and other ways in which pods end without being deleted by their owners.
 
 use super::*;
-use crate::api::NODES;
 use crate::{Progress, Shutdown};
 use std::time::Duration;
 
@@ -49,7 +48,7 @@ async fn containers_stop_gracefully_without_an_agent() {
     let order = start_database(&mut c).await;
     c.stop().await;
 
-    crate::stop_containers(&c.config.root_dir, &c.runtime, &drop).await.unwrap();
+    crate::stop_containers(&c.config.root_dir, &c.saved_pods(), &c.runtime, &drop).await.unwrap();
     assert_stopped_gracefully(&c, &order).await;
 }
 
@@ -163,7 +162,7 @@ async fn only_a_pod_that_the_shutdown_stopped_is_disrupted_after_the_boot() {
         } else {
             c.stop().await;
             c.runtime.exit(&failing, 143);
-            crate::stop_containers(&c.config.root_dir, &c.runtime, &drop).await.unwrap();
+            crate::stop_containers(&c.config.root_dir, &c.saved_pods(), &c.runtime, &drop).await.unwrap();
         }
         let boot = jiff::Timestamp::now();
         c.config.shutdown = Shutdown::default();

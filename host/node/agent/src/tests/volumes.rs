@@ -1,7 +1,6 @@
 //! The directories, mounts and ownership of local volumes.
 
 use super::*;
-use crate::api::{CLAIMS, VOLUMES};
 use crate::volumes::local_path::archive;
 use crate::volumes::memory;
 use nix::mount::{MsFlags, mount};
@@ -15,11 +14,15 @@ use std::path::{Path, PathBuf};
 fn bind(c: &Cluster, name: &str, labels: &Value) -> PathBuf {
     let path = c.config.local_path_dir.join(name);
     let claim = json!({"metadata": {"name": name, "namespace": "default"}, "spec": {"volumeName": name}});
-    let uid = c.api.put(&CLAIMS, claim).unwrap().uid().to_owned();
-    c.api.modify(&CLAIMS, "default", name, |claim| claim["status"] = json!({"phase": "Bound"})).unwrap();
+    let uid = c.api.put(&PERSISTENT_VOLUME_CLAIMS, claim).unwrap().uid().to_owned();
+    c.api
+        .modify(&PERSISTENT_VOLUME_CLAIMS, "default", name, |claim| {
+            claim["status"] = json!({"phase": "Bound"})
+        })
+        .unwrap();
     let spec = json!({"claimRef": {"uid": uid}, "local": {"path": path}});
     let metadata = json!({"name": name, "labels": labels});
-    c.api.put(&VOLUMES, json!({"metadata": metadata, "spec": spec})).unwrap();
+    c.api.put(&PERSISTENT_VOLUMES, json!({"metadata": metadata, "spec": spec})).unwrap();
     path
 }
 
@@ -38,7 +41,9 @@ async fn a_lost_directory_is_reported_and_not_created_again() {
     c.create("first", user_of("data"));
     c.until_ready("first").await;
     // The mock API changes no labels through `/status`; the cluster test of volumes covers the node's write.
-    c.api.modify(&VOLUMES, "", "data", |volume| volume["metadata"]["labels"][CREATE_ON] = json!("")).unwrap();
+    c.api
+        .modify(&PERSISTENT_VOLUMES, "", "data", |volume| volume["metadata"]["labels"][CREATE_ON] = json!(""))
+        .unwrap();
     std::fs::remove_dir(&path).unwrap();
     c.create("second", user_of("data"));
     c.until_event("FailedMount", "of volume data is missing on node node-a").await;
@@ -147,7 +152,9 @@ async fn mount_options_apply_to_the_container_and_not_to_the_host() {
     let data = bind(&c, "data", &json!({}));
     disk(&data, MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID);
     c.api
-        .modify(&VOLUMES, "", "data", |pv| pv["spec"]["mountOptions"] = json!(["noatime,ro", "discard"]))
+        .modify(&PERSISTENT_VOLUMES, "", "data", |pv| {
+            pv["spec"]["mountOptions"] = json!(["noatime,ro", "discard"])
+        })
         .unwrap();
     c.start();
     c.create("web", user_of("data"));
@@ -182,11 +189,11 @@ async fn no_volume_is_created_or_reported_as_removed_while_its_disk_is_not_mount
         volume["spec"]["persistentVolumeReclaimPolicy"] = json!("Delete");
         volume["status"] = json!({"phase": "Released"});
     };
-    c.api.modify(&VOLUMES, "", "old", release).unwrap();
+    c.api.modify(&PERSISTENT_VOLUMES, "", "old", release).unwrap();
     c.start();
     c.create("web", user_of("new"));
     c.until_event("FailedMount", "is not mounted").await;
-    let status = || c.api.peek(&VOLUMES, "", "old").unwrap().to_value()["status"].to_string();
+    let status = || c.api.peek(&PERSISTENT_VOLUMES, "", "old").unwrap().to_value()["status"].to_string();
     eventually("the removal fails", || status().contains("is not mounted")).await.unwrap();
     assert!(!c.config.local_path_dir.exists());
 
@@ -249,10 +256,12 @@ async fn a_volume_that_no_container_uses_is_set_up_only_for_an_ephemeral_contain
 #[tokio::test]
 async fn a_missing_source_stops_neither_other_volumes_nor_restarts() {
     let mut c = Cluster::new();
-    let maps = Gvr::new("", "v1", "configmaps");
     for name in ["gone", "live"] {
         c.api
-            .put(&maps, json!({"metadata": {"name": name, "namespace": "default"}, "data": {"a": "1"}}))
+            .put(
+                &CONFIG_MAPS,
+                json!({"metadata": {"name": name, "namespace": "default"}, "data": {"a": "1"}}),
+            )
             .unwrap();
     }
     let mut spec = one();
@@ -267,14 +276,14 @@ async fn a_missing_source_stops_neither_other_volumes_nor_restarts() {
     let has =
         |file: &str, text: &str| fs::read_to_string(volumes.join(file)).is_ok_and(|found| found == text);
 
-    c.client().delete(ResourceRef::new(&maps, "default", "gone"), &Default::default()).await.unwrap();
+    c.client().delete(ResourceRef::new(&CONFIG_MAPS, "default", "gone"), &Default::default()).await.unwrap();
     c.until_event("FailedMount", "configmap \"gone\" not found").await;
-    c.api.modify(&maps, "default", "live", |map| map["data"]["a"] = json!("2")).unwrap();
+    c.api.modify(&CONFIG_MAPS, "default", "live", |map| map["data"]["a"] = json!("2")).unwrap();
     eventually("the other volume is updated", || has("live/a", "2")).await.unwrap();
 
     c.stop().await;
     c.runtime.exit(&c.runtime.running("c")[0], 1);
-    c.api.modify(&maps, "default", "live", |map| map["data"]["a"] = json!("3")).unwrap();
+    c.api.modify(&CONFIG_MAPS, "default", "live", |map| map["data"]["a"] = json!("3")).unwrap();
     c.start();
     eventually("the container restarts", || !c.runtime.running("c").is_empty()).await.unwrap();
     eventually("a new agent updates it too", || has("live/a", "3")).await.unwrap();
@@ -289,7 +298,7 @@ async fn the_mount_point_of_a_missing_disk_is_neither_backed_up_nor_used() {
     fs::create_dir_all(&data).unwrap();
     fs::write(&c.config.disk_record, data.to_str().unwrap()).unwrap();
 
-    let volume = c.api.peek(&VOLUMES, "", "data").unwrap();
+    let volume = c.api.peek(&PERSISTENT_VOLUMES, "", "data").unwrap();
     let pods = crate::registry::Registry::default();
     let archiver = archive::Archiver { config: &c.config, pods: &pods, runtime: &c.runtime };
     let exported = archiver.back_up(&volume, 0, std::io::sink());

@@ -8,19 +8,20 @@ use super::kind::{self, Context, Identity, Kind, Prepared};
 use super::local_path::{expected, foreign, has_provisioned_name};
 use super::mount_options;
 use super::mounted::{Access, Place};
-use crate::api::{CLAIMS, NODES, VOLUMES};
 use crate::config::NodeConfig;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
-use crate::state_file;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::{
-    EphemeralVolumeSource, HostPathVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
-};
 use nix::mount::MsFlags;
 use orlop_apimachinery::local_path::RESTORING_ON;
 use orlop_apimachinery::{NodeSelector, Object};
 use orlop_client::ApiClient;
+use orlop_record::{Bare, Member, Record};
+use orlop_types::core::v1::{
+    EphemeralVolumeSource, HostPathVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
+};
+use orlop_types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use orlop_types::prelude::*;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -46,10 +47,15 @@ pub(super) struct VolumeSource {
     pub(super) host_path: Option<HostPathVolumeSource>,
 }
 
+impl Record for VolumeSource {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
+}
+
 impl VolumeSource {
     /// Blocks.
     pub(super) fn read(record_path: &Path) -> Option<Self> {
-        state_file::read(&record_path.with_extension(SOURCE))
+        Self::read_file_or_warn(&record_path.with_extension(SOURCE))
     }
 }
 
@@ -62,6 +68,11 @@ pub(super) struct Bound {
     /// The whole object, if it was just read from the API.
     #[serde(skip)]
     pub(super) object: Option<Arc<Object>>,
+}
+
+impl Record for Bound {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
 }
 
 #[async_trait]
@@ -108,7 +119,7 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     }
     // After a reboot, the volume is mounted again from the saved description.
     let (namespace, description) = (cx.namespace(), record_path.with_extension("json"));
-    let bound = match state_file::read(&description) {
+    let bound = match Bound::read_file_or_warn(&description) {
         Some(bound) => bound,
         None => bound(cx, namespace, claim, is_own).await.map_err(|error| SetupError::Claim {
             namespace: namespace.to_owned(),
@@ -153,7 +164,7 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         }
 
         if bound.spec.local.is_some() {
-            state_file::write(&record_path.with_extension(LOCAL), &bound.name)?;
+            Bare(bound.name.clone()).write_file_and_directory(&record_path.with_extension(LOCAL))?;
             if let Some(options) = &bound.spec.mount_options {
                 orlop_durable::write(
                     record_path.with_extension(OPTIONS),
@@ -163,7 +174,7 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
             }
         }
         if is_remote {
-            return state_file::write(&description, &bound);
+            return bound.write_file_and_directory(&description);
         }
         record_path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         if let Some(volume) = &bound.object {
@@ -172,7 +183,7 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
                 uid: volume.uid().to_owned(),
                 host_path: bound.spec.host_path.clone(),
             };
-            state_file::write(&record_path.with_extension(SOURCE), &source)?;
+            source.write_file_and_directory(&record_path.with_extension(SOURCE))?;
         }
         std::os::unix::fs::symlink(path, record_path)
     };
@@ -275,12 +286,13 @@ pub(super) fn mount_flags(record_path: &Path) -> io::Result<MsFlags> {
 
 /// Returns the identity of the PVC with this record, which was set up at `path`. Blocks.
 pub(super) fn identity(record_path: &Path, path: &Path, local_path_dir: &Path) -> Identity {
-    if let Some(bound) = state_file::read::<Bound>(&record_path.with_extension("json")) {
+    if let Some(bound) = Bound::read_file_or_warn(&record_path.with_extension("json")) {
         return Identity { plugin: if bound.spec.nfs.is_some() { "nfs" } else { "csi" }, name: bound.name };
     }
     // Release 0.1 did not record the name, but the directory of a `local-path` volume has it.
     let directory = path.file_name().filter(|_| path.parent() == Some(local_path_dir));
-    match state_file::read(&record_path.with_extension(LOCAL))
+    match Bare::read_file_or_warn(&record_path.with_extension(LOCAL))
+        .map(|Bare(name)| name)
         .or_else(|| Some(directory?.to_str()?.to_owned()))
     {
         Some(name) => Identity { plugin: "local-volume", name },
@@ -291,35 +303,33 @@ pub(super) fn identity(record_path: &Path, path: &Path, local_path_dir: &Path) -
 /// Returns the PersistentVolume of a PVC, after checking that the two refer to each other and that it is usable on this
 /// node.
 async fn bound(cx: &Context<'_>, namespace: &str, name: &str, is_own: bool) -> Result<Bound, ClaimError> {
-    let claim_name = name.to_owned();
-    let claim = cx.get(&CLAIMS, namespace, name).await?;
+    let claim = cx.api::<PersistentVolumeClaim>(namespace).get(name).await?;
     if claim.is_being_deleted() {
         return Err(ClaimError::Terminating);
     }
-    if is_own && claim.controller_ref().is_none_or(|owner| *owner.uid != *cx.uid) {
+    if is_own && claim.controller_ref().is_none_or(|owner| owner.uid != cx.uid) {
         return Err(ClaimError::NotOwner);
     }
-    let claim = claim.to_value();
-    let name = claim["spec"]["volumeName"].as_str().filter(|_| claim["status"]["phase"] == "Bound");
-    let name = name.ok_or(ClaimError::NotBound)?;
-    let volume = cx.get(&VOLUMES, "", name).await?;
-    let spec = volume.to_value()["spec"].take();
-    if spec["claimRef"]["uid"] != claim["metadata"]["uid"] {
-        return Err(ClaimError::BoundElsewhere { volume: name.to_owned() });
+
+    let is_bound = claim.status().phase.as_deref() == Some("Bound");
+    let volume = claim.spec().volume_name.clone().filter(|_| is_bound).ok_or(ClaimError::NotBound)?;
+    let object = cx.api::<PersistentVolume>("").undecoded().get(&volume).await?;
+    let spec = PersistentVolume::decode(&object)?.spec.unwrap_or_default();
+    if spec.claim_ref.as_ref().and_then(|owner| owner.uid.as_ref()) != claim.metadata.uid.as_ref() {
+        return Err(ClaimError::BoundElsewhere { volume });
     }
-    if volume.annotation(RESTORING_ON).is_some() {
-        return Err(ClaimError::Restoring { volume: name.to_owned() });
+    if object.annotation(RESTORING_ON).is_some() {
+        return Err(ClaimError::Restoring { volume });
     }
-    if let Some(required) = spec["nodeAffinity"].get("required") {
-        let node = cx.get(&NODES, "", &cx.set.config.node_name).await?;
-        if !NodeSelector::from_value(required)
-            .is_ok_and(|wanted| wanted.matches(node.name(), |key| node.label(key)))
-        {
-            return Err(ClaimError::NodeAffinity { volume: name.to_owned() });
+
+    if let Some(required) = spec.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref()) {
+        let node = cx.api::<Node>("").undecoded().get(&cx.set.config.node_name).await?;
+        let wanted = NodeSelector::from_value(&serde_json::json!(required));
+        if !wanted.is_ok_and(|wanted| wanted.matches(node.name(), |key| node.label(key))) {
+            return Err(ClaimError::NodeAffinity { volume });
         }
     }
-    let spec = PersistentVolumeSpec::deserialize(spec)?;
-    Ok(Bound { claim: claim_name, name: name.to_owned(), spec, object: Some(volume) })
+    Ok(Bound { claim: name.to_owned(), name: volume, spec, object: Some(object) })
 }
 
 #[cfg(test)]
@@ -327,6 +337,12 @@ mod tests {
     #[test]
     fn format_1_is_read() {
         let text = r#"{"claim":"data","name":"pv","spec":{"nfs":{"path":"/srv","server":"192.0.2.1"}}}"#;
-        assert!(crate::state_file::tests::parse::<super::Bound>(text).unwrap().spec.nfs.is_some());
+        assert!(
+            <super::Bound as super::Record>::decode(text.as_bytes(), "data.json".as_ref())
+                .unwrap()
+                .spec
+                .nfs
+                .is_some()
+        );
     }
 }

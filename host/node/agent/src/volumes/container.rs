@@ -10,9 +10,9 @@ use super::{
 use crate::container::config::message_path;
 use crate::container::env::EnvError;
 use crate::pod::model::spec_of;
-use k8s_openapi::api::core::v1::{Container, Pod, VolumeMount};
 use nix::mount::MsFlags;
 use orlop_container::cri::{Mount, MountPropagation};
+use orlop_types::core::v1::{Container, Pod, VolumeMount};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -4,24 +4,21 @@ use super::error::SetupError;
 use super::kind::{Context, Kind, Prepared};
 use super::mounted::{Access, Place};
 use super::ownership::Group;
-use crate::api::{self, CLAIMS, VOLUMES};
 use crate::csi::error::CsiError;
 use crate::csi::{Driver, Publication, digest, disks, wire};
 use crate::pod::model::spec_of;
+use crate::tokens::request_token;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::{
-    CSIPersistentVolumeSource as Source, CSIVolumeSource, Secret, SecretReference,
-};
-use orlop_apimachinery::{ErrorChain, Gvr, json};
-use orlop_client::{ResourceRef, WriteOptions};
+use orlop_apimachinery::ErrorChain;
+use orlop_client::{ApiError, Patch};
 use orlop_grpc::Map;
+use orlop_types::core::v1::{CSIPersistentVolumeSource as Source, CSIVolumeSource, Secret, SecretReference};
+use orlop_types::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use orlop_types::prelude::*;
+use orlop_types::storage::v1::{CSIDriver, TokenRequest, VolumeAttachment};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
-
-static DRIVERS: Gvr = Gvr::new("storage.k8s.io", "v1", "csidrivers");
-static ATTACHMENTS: Gvr = Gvr::new("storage.k8s.io", "v1", "volumeattachments");
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 #[async_trait]
 impl Kind for CSIVolumeSource {
@@ -116,15 +113,11 @@ async fn publish(
 ) -> Result<Publication, SetupError> {
     let (csi, name, volume_id) = (&cx.set.csi, &source.driver, &source.volume_handle);
     let (driver, is_new) = (csi.driver(name)?, csi.published(target).is_none());
-    let driver_spec = match api::get(cx.set.client.as_ref(), &DRIVERS, "", name).await {
-        Err(e) if e.is_not_found() => Value::Null,
-        found => found?.to_value()["spec"].take(),
-    };
+    let driver_spec =
+        cx.api::<CSIDriver>("").get_opt(name).await?.map(|found| found.spec).unwrap_or_default();
     let mode = if cx.bound.is_some() { "Persistent" } else { "Ephemeral" };
-    if !driver_spec["volumeLifecycleModes"]
-        .as_array()
-        .map_or(cx.bound.is_some(), |all| all.contains(&json!(mode)))
-    {
+    let modes = driver_spec.volume_lifecycle_modes.as_ref();
+    if !modes.map_or(cx.bound.is_some(), |all| all.iter().any(|supported| supported == mode)) {
         return Err(SetupError::LifecycleMode { mode, driver: name.clone() });
     }
     let stages = cx.bound.is_some() && driver.can(wire::STAGE_UNSTAGE_VOLUME);
@@ -139,8 +132,8 @@ async fn publish(
         handle: volume_id.clone(),
         target: target.to_owned(),
         staging: if stages { staging } else { String::new() },
-        is_attached: cx.bound.is_some() && driver_spec["attachRequired"] != false,
-        republishes: driver_spec["requiresRepublish"] == true,
+        is_attached: cx.bound.is_some() && driver_spec.attach_required != Some(false),
+        republishes: driver_spec.requires_republish == Some(true),
         published_in: String::new(),
     };
     let create = |directory: &Path| {
@@ -172,10 +165,13 @@ async fn publish(
     let mut secrets = secrets(cx, &source.node_publish_secret_ref).await?;
     // Drivers trust these keys, but the attributes of an inline volume come from the pod's author.
     volume_context.retain(|key, _| cx.bound.is_some() || !key.starts_with("csi.storage.k8s.io/"));
-    volume_context.extend(pod_info(cx).filter(|_| driver_spec["podInfoOnMount"] == true));
-    let carrier =
-        if driver_spec["serviceAccountTokenInSecrets"] == true { &mut secrets } else { &mut volume_context };
-    carrier.extend(tokens(cx, &driver_spec["tokenRequests"]).await?);
+    volume_context.extend(pod_info(cx).filter(|_| driver_spec.pod_info_on_mount == Some(true)));
+    let carrier = if driver_spec.service_account_token_in_secrets == Some(true) {
+        &mut secrets
+    } else {
+        &mut volume_context
+    };
+    carrier.extend(tokens(cx, driver_spec.token_requests.as_deref().unwrap_or_default()).await?);
     Path::new(target).parent().map_or(Ok(()), create)?;
     let request = wire::Publish {
         volume_id: volume_id.clone(),
@@ -188,7 +184,7 @@ async fn publish(
         volume_context,
     };
     driver.call::<()>("NodePublishVolume", &request).await?;
-    let gets_group = match driver_spec["fsGroupPolicy"].as_str() {
+    let gets_group = match driver_spec.fs_group_policy.as_deref() {
         Some("None") => false,
         Some("File") => true,
         _ => {
@@ -266,29 +262,32 @@ async fn attachment(cx: &Context<'_>, source: &Source) -> Result<Map, SetupError
         "csi-{}",
         digest(&[&*source.volume_handle, &source.driver, &cx.set.config.node_name].concat())
     );
-    let mut status = Value::Null;
+
+    let mut problem = None;
     for pause in [0, 100, 200, 400, 800, 1500, 2000] {
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        let found = cx.get(&ATTACHMENTS, "", &name).await.ok().filter(|found| !found.is_being_deleted());
-        status = found.map(|found| found.to_value()["status"].take()).unwrap_or_default();
-        if status["attached"] == true {
-            return Ok(serde_json::from_value(status["attachmentMetadata"].take()).unwrap_or_default());
+        let found = match cx.api::<VolumeAttachment>("").get(&name).await {
+            Err(error @ ApiError::Decode(_)) => return Err(error.into()),
+            found => found.ok().filter(|found| !found.is_being_deleted()),
+        };
+
+        let status = found.and_then(|found| found.status).unwrap_or_default();
+        if status.attached {
+            return Ok(status.attachment_metadata.unwrap_or_default());
         }
+        problem = status.attach_error.and_then(|error| error.message);
     }
-    let why =
-        status["attachError"]["message"].as_str().unwrap_or("check that the driver's attacher is running");
-    Err(SetupError::NotAttached { name, detail: why.to_owned() })
+
+    let detail = problem.unwrap_or_else(|| "check that the driver's attacher is running".to_owned());
+    Err(SetupError::NotAttached { name, detail })
 }
 
 async fn secrets(cx: &Context<'_>, reference: &Option<SecretReference>) -> Result<Map, SetupError> {
     let Some(SecretReference { name: Some(name), namespace: Some(namespace) }) = reference else {
         return Ok(Map::new());
     };
-    let secret: Secret = cx
-        .get(&SECRETS, namespace, name)
-        .await?
-        .parse()
-        .map_err(|_| SetupError::InvalidSecret { name: name.clone() })?;
+    let secret = cx.api::<Secret>(namespace).undecoded().get(name).await?;
+    let secret = Secret::decode(&secret).map_err(|_| SetupError::InvalidSecret { name: name.clone() })?;
     Ok(secret
         .data
         .into_iter()
@@ -312,37 +311,40 @@ fn pod_info(cx: &Context<'_>) -> impl Iterator<Item = (String, String)> {
     all.map(|(key, value)| (format!("csi.storage.k8s.io/{key}"), value.to_owned())).into_iter()
 }
 
-async fn tokens(cx: &Context<'_>, requests: &Value) -> Result<Option<(String, String)>, SetupError> {
-    let mut all = Value::Null;
-    for request in json::items(requests) {
-        let audience = json::key::text(request, "audience");
+async fn tokens(cx: &Context<'_>, requests: &[TokenRequest]) -> Result<Option<(String, String)>, SetupError> {
+    let mut all = serde_json::Map::new();
+    for TokenRequest { audience, expiration_seconds } in requests {
         let pod = json!({"kind": "Pod", "apiVersion": "v1", "name": cx.pod.metadata.name, "uid": cx.uid});
         let audiences = (!audience.is_empty()).then_some([audience]);
-        let spec = json!({"audiences": audiences, "expirationSeconds": request["expirationSeconds"], "boundObjectRef": pod});
-        let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
-        let at = ResourceRef::new(&crate::tokens::SERVICE_ACCOUNTS, cx.namespace(), account(cx))
-            .subresource("token");
-        let response = cx.set.client.create(at, body.to_string().into(), &WriteOptions::default()).await;
-        all[audience] = response.map_err(|e| SetupError::Token(e.into()))?.to_value()["status"].take();
+        let spec =
+            json!({"audiences": audiences, "expirationSeconds": expiration_seconds, "boundObjectRef": pod});
+
+        // The driver gets the status as the API server has written it.
+        let status = request_token::<Value>(&*cx.set.client, cx.namespace(), account(cx), spec).await;
+        all.insert(audience.clone(), status.map_err(SetupError::Token)?);
     }
-    Ok(all.is_object().then(|| ("csi.storage.k8s.io/serviceAccount.tokens".to_owned(), all.to_string())))
+
+    let text = (!all.is_empty()).then(|| Value::Object(all).to_string());
+    Ok(text.map(|text| ("csi.storage.k8s.io/serviceAccount.tokens".to_owned(), text)))
 }
 
 /// Expands the file system if the volume has grown and its PVC has `FileSystemResizePending`.
 async fn expand(cx: &Context<'_>, source: &Source, used: &Publication) -> Result<(), SetupError> {
     let driver = cx.set.csi.driver(&source.driver).ok().filter(|driver| driver.can(wire::EXPAND_VOLUME));
     let Some((bound, driver)) = cx.bound.zip(driver).filter(|_| !cx.is_read_only()) else { return Ok(()) };
-    let Ok(claim) = cx.get(&CLAIMS, cx.namespace(), &bound.claim).await.map(|claim| claim.to_value()) else {
-        return Ok(());
+    let claims = cx.api::<PersistentVolumeClaim>(cx.namespace());
+    let claim = match claims.get(&bound.claim).await {
+        Ok(claim) if claim.condition("FileSystemResizePending").is_some() => claim,
+        Err(error @ ApiError::Decode(_)) => return Err(error.into()),
+        _ => return Ok(()),
     };
-    if !json::items(&claim["status"]["conditions"]).any(|c| c["type"] == "FileSystemResizePending") {
-        return Ok(());
-    }
-    let size = cx.get(&VOLUMES, "", &bound.name).await?.to_value()["spec"]["capacity"]["storage"].take();
+
+    let volume = cx.api::<PersistentVolume>("").get(&bound.name).await?;
+    let size = volume.spec().capacity.as_ref().and_then(|all| all.get("storage")).map(|size| size.0.as_str());
     let request = wire::Expand {
         volume_id: used.handle.clone(),
         volume_path: used.target.clone(),
-        capacity_range: size.as_str().and_then(crate::quantity::whole).map(|value| wire::Number { value }),
+        capacity_range: size.and_then(crate::quantity::whole).map(|value| wire::Number { value }),
         staging_target_path: used.staging.clone(),
         volume_capability: Some(capability(cx, source, &driver)),
         secrets: secrets(cx, &source.node_expand_secret_ref).await?,
@@ -351,13 +353,7 @@ async fn expand(cx: &Context<'_>, source: &Source, used: &Publication) -> Result
     let over = ["FileSystemResizePending", "Resizing"].map(|kind| json!({"type": kind, "$patch": "delete"}));
     let status =
         json!({"capacity": {"storage": size}, "conditions": over, "allocatedResourceStatuses": null});
-    let patch =
-        json!({"metadata": {"resourceVersion": claim["metadata"]["resourceVersion"]}, "status": status});
-    api::patch(
-        cx.set.client.as_ref(),
-        ResourceRef::new(&CLAIMS, cx.namespace(), &bound.claim).subresource("status"),
-        &patch,
-    )
-    .await?;
+    let patch = Patch::strategic(json!({"status": status})).if_unchanged(claim.resource_version());
+    claims.patch_status(&bound.claim, patch).await?;
     Ok(())
 }

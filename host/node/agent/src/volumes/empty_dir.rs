@@ -7,7 +7,7 @@ use crate::huge_pages;
 use crate::pod::model::spec_of;
 use crate::quantity::whole;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::EmptyDirVolumeSource;
+use orlop_types::core::v1::EmptyDirVolumeSource;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::{fs, io};

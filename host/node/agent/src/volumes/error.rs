@@ -148,7 +148,7 @@ pub(crate) enum ClaimError {
     #[error("the node affinity of volume {volume} does not match this node")]
     NodeAffinity { volume: String },
     #[error(transparent)]
-    Decode(#[from] serde_json::Error),
+    Decode(#[from] orlop_types::DecodeError),
     #[error(transparent)]
     Api(#[from] ApiError),
 }

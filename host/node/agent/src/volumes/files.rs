@@ -4,7 +4,7 @@ use super::kind::{Context, Kind, Prepared};
 use super::mounted::{Access, Place};
 use super::{atomic, memory, payload};
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::{
+use orlop_types::core::v1::{
     ConfigMapVolumeSource, DownwardAPIVolumeSource, ProjectedVolumeSource, SecretVolumeSource,
 };
 use std::io;

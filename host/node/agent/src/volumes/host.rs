@@ -4,7 +4,7 @@ use super::kind::{Context, Kind, Prepared};
 use super::mounted::{Access, Place};
 use crate::pod::model::spec_of;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::{HostPathVolumeSource, Pod};
+use orlop_types::core::v1::{HostPathVolumeSource, Pod};
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};

@@ -7,16 +7,15 @@ use super::{VolumeSet, memory};
 use crate::budget::Budget;
 use crate::container::env::Sources;
 use crate::container::fields::PodFacts;
+use crate::objects::FIRST_READ_TIMEOUT;
 use crate::pod::model::spec_of;
 use crate::qos;
 use crate::quantity::bytes_of;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::ApiError;
+use orlop_client::Api;
+use orlop_types::core::v1::{PersistentVolumeSpec, Pod, Volume};
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 /// The plugin and the name under which the kubelet would set a volume up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,8 +63,9 @@ impl Context<'_> {
         self.pod.metadata.namespace.as_deref().unwrap_or_default()
     }
 
-    pub(super) async fn get(&self, gvr: &Gvr, namespace: &str, name: &str) -> Result<Arc<Object>, ApiError> {
-        crate::api::get(self.set.client.as_ref(), gvr, namespace, name).await
+    /// Makes requests with a timeout, because the pod is waiting.
+    pub(super) fn api<'s, K: orlop_types::Kind>(&'s self, namespace: &'s str) -> Api<'s, K> {
+        Api::namespaced(&*self.set.client, namespace).with_timeout(FIRST_READ_TIMEOUT)
     }
 
     /// Returns whether all of the pod's volumes that use this PVC are read-only.

@@ -6,7 +6,7 @@ use super::mount_options;
 use super::mounted::{Access, Place};
 use super::ownership::Group;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::LocalVolumeSource;
+use orlop_types::core::v1::LocalVolumeSource;
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::{fs, io};

@@ -15,19 +15,20 @@ pub(crate) mod kept;
 
 use super::error::SetupError;
 use super::kind::Context;
-use crate::api::{self, PODS, VOLUMES};
 use crate::config::NodeConfig;
+use crate::objects::FIRST_READ_TIMEOUT;
 use kept::orphans::{Report, ScanError};
 use orlop_apimachinery::local_path::{
     CREATE_ON, LIMIT_ON, NOT_REPORTED, ORPHANS, PROVISIONER, PersistentVolume, Phase, REMOVE_ON, REMOVED,
     RESTORING_ON,
 };
-use orlop_apimachinery::{ErrorChain, Object, json};
-use orlop_client::{
-    ApiClient, ApiError, Cache, Informer, ListOptions, PatchType, ResourceRef, WorkQueue, WriteOptions,
-};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{Api, ApiClient, ApiError, Cache, Informer, ListOptions, Patch, WorkQueue};
+use orlop_types::core::v1::{self as core, Pod};
+use orlop_types::prelude::*;
+use orlop_types::resources::PERSISTENT_VOLUMES;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -95,7 +96,7 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
         return Ok(());
     }
     if volume.label(CREATE_ON).is_none()
-        && is_first_use(&cx.get(&PODS, cx.namespace(), pod_name(cx)).await?.to_value(), volume)
+        && is_first_use(&cx.api::<Pod>(cx.namespace()).get(pod_name(cx)).await?, volume)
     {
         return create(&cx.set.config, path, volume).await.map(drop);
     }
@@ -122,27 +123,41 @@ fn pod_name<'a>(cx: &Context<'a>) -> &'a str {
 
 /// For a volume of the 0.1 provisioner, which has no label: whether it was provisioned while `pod` was waiting, and the pod
 /// has never run a container.
-fn is_first_use(pod: &Value, volume: &Object) -> bool {
-    let statuses = ["initContainerStatuses", "containerStatuses"].map(|list| pod["status"][list].as_array());
-    let has_run = |status: &Value| status["containerID"].as_str().is_some_and(|id| !id.is_empty());
-    pod["metadata"]["creationTimestamp"]
-        .as_str()
-        .is_some_and(|created| created <= &*volume.meta().creation_timestamp)
-        && !statuses.into_iter().flatten().flatten().any(has_run)
+fn is_first_use(pod: &Pod, volume: &Object) -> bool {
+    let status = pod.status();
+    let mut statuses = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    let has_run = statuses.any(|status| status.container_id.as_ref().is_some_and(|id| !id.is_empty()));
+
+    let provisioned = volume.meta().creation_timestamp.parse::<jiff::Timestamp>().ok();
+    !has_run
+        && pod
+            .creation_timestamp()
+            .zip(provisioned)
+            .is_some_and(|(created, provisioned)| created <= provisioned)
+}
+
+/// Logs a volume that cannot be decoded. It then has no directory on this node, so nothing is created or removed for it.
+fn spec_of_volume(volume: &Object) -> Option<core::PersistentVolumeSpec> {
+    match core::PersistentVolume::decode(volume) {
+        Ok(volume) => volume.spec,
+        Err(error) => {
+            tracing::warn!(error = %ErrorChain(&error), "ignoring a volume that cannot be decoded");
+            None
+        }
+    }
 }
 
 /// Returns the directory of a volume, if it is a `local-path` volume of this node.
 pub(super) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
-    let value = volume.to_value();
-    let path = PathBuf::from(value["spec"]["local"]["path"].as_str()?);
+    let path = PathBuf::from(spec_of_volume(volume)?.local?.path);
     if path == config.local_path_dir.join(volume.name()) {
         return Some(path);
     }
 
     // It may be in an earlier `--local-path-dir`. Annotations can be forged, but no unrelated directory has such a name.
-    let annotations = &value["metadata"]["annotations"];
-    let is_own = annotations["pv.kubernetes.io/provisioned-by"] == PROVISIONER
-        && annotations["volume.kubernetes.io/selected-node"].as_str() == Some(&config.node_name)
+    let is_own = volume.annotation("pv.kubernetes.io/provisioned-by").as_deref() == Some(PROVISIONER)
+        && volume.annotation("volume.kubernetes.io/selected-node").as_deref()
+            == Some(config.node_name.as_str())
         && path.ends_with(volume.name())
         && has_provisioned_name(&path);
     is_own.then(|| after_move(config, path))
@@ -183,9 +198,8 @@ async fn mark_created(client: &dyn ApiClient, volume: &Object, is_limited: bool)
     let annotations = json!({SIZE_ENFORCED: is_limited.to_string()});
     let patch =
         json!({"metadata": {"uid": volume.uid(), "labels": {CREATE_ON: ""}, "annotations": annotations}});
-    api::patch(client, ResourceRef::new(&VOLUMES, "", volume.name()).subresource("status"), &patch)
-        .await
-        .map(drop)
+    let volumes = Api::<core::PersistentVolume>::all(client).with_timeout(FIRST_READ_TIMEOUT);
+    volumes.patch_status(volume.name(), Patch::strategic(patch)).await.map(drop)
 }
 
 /// Creates, resizes and removes directories, and reports orphans on the `node`, until `cancel`.
@@ -211,15 +225,16 @@ pub(crate) async fn run(
             ListOptions { label_selector: format!("{label}={}", config.node_name), ..ListOptions::default() };
         let changed = queue.clone();
         let deleted = deleted.clone();
-        let informer =
-            Informer::new(client.clone(), VOLUMES.clone(), options).with_handler(Box::new(move |delta| {
+        let informer = Informer::new(client.clone(), PERSISTENT_VOLUMES.clone(), options).with_handler(
+            Box::new(move |delta| {
                 let Some(volume) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
                 if volume.is_being_deleted() {
                     deleted.lock().insert(volume.name().to_owned(), Arc::clone(volume));
                 }
                 changed.add(volume.name().to_owned());
                 changed.add(REPORT.to_owned());
-            }));
+            }),
+        );
         informer.start(cancel.clone()).1
     };
 
@@ -282,7 +297,7 @@ async fn update(
     last_state: Option<Arc<Object>>,
 ) -> Result<(), ProvisionError> {
     // Read the volume from the API server, because a stale cache must never cause data to be removed.
-    match (client.get(ResourceRef::new(&VOLUMES, "", name)).await, last_state) {
+    match (Api::<core::PersistentVolume>::all(client).undecoded().get(name).await, last_state) {
         (Ok(volume), _) if volume.label(REMOVE_ON) == Some(&config.node_name) => {
             remove(config, client, volume).await
         }
@@ -343,14 +358,15 @@ async fn remove(
     client: &dyn ApiClient,
     volume: Arc<Object>,
 ) -> Result<(), ProvisionError> {
-    let value = volume.to_value();
-    let path = own_path(config, &volume);
-    let is_due =
-        value["status"]["phase"] == "Released" && value["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
-    if !is_due || value["status"]["reason"] == REMOVED {
+    let decoded = core::PersistentVolume::decode(&volume).map_err(ApiError::from)?;
+    let is_due = decoded.status().phase.as_deref() == Some("Released")
+        && decoded.spec().persistent_volume_reclaim_policy.as_deref() == Some("Delete");
+    if !is_due || decoded.status().reason.as_deref() == Some(REMOVED) {
         return Ok(());
     }
-    let named = json::path::text(&value, &["spec", "local", "path"]).to_owned();
+
+    let path = own_path(config, &volume);
+    let named = decoded.spec().local.as_ref().map(|local| local.path.clone()).unwrap_or_default();
     let config = config.clone();
     let released = volume.clone();
     let removal = tokio::task::spawn_blocking(move || {
@@ -369,9 +385,8 @@ async fn remove(
     let removed = removal.await?;
     let message = removed.as_ref().err().map(|error| ErrorChain(error).to_string());
     let status = json!({"reason": removed.is_ok().then_some(REMOVED), "message": message});
-    let patch = json!({"metadata": {"uid": volume.uid()}, "status": status}).to_string();
-    let at = ResourceRef::new(&VOLUMES, "", volume.name()).subresource("status");
-    client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await?;
+    let patch = Patch::merge(json!({"status": status})).if_uid(volume.uid());
+    Api::<core::PersistentVolume>::all(client).patch_status(volume.name(), patch).await?;
     removed
 }
 
@@ -389,7 +404,7 @@ mod tests {
             [(0, json!({}), true), (1, json!({}), true), (2, json!({}), false), (0, has_run, false)]
         {
             let pod = json!({"metadata": at(created), "status": status});
-            assert_eq!(is_first_use(&pod, &volume), is_new, "{pod}");
+            assert_eq!(is_first_use(&Pod::from_manifest(&pod).unwrap(), &volume), is_new, "{pod}");
         }
     }
 

@@ -1,8 +1,8 @@
 //! The result of volume setup: the location of each of a pod's volumes on the node.
 
 use super::error::MountError;
-use k8s_openapi::api::core::v1::{Container, Pod, VolumeDevice};
 use orlop_container::cri::Device;
+use orlop_types::core::v1::{Container, Pod, VolumeDevice};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

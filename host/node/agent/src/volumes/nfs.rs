@@ -6,7 +6,7 @@ use super::mounted::{Access, Place};
 use super::teardown::is_mount;
 use crate::pod::model::spec_of;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::NFSVolumeSource;
+use orlop_types::core::v1::NFSVolumeSource;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -8,7 +8,7 @@ use crate::container::env::Sources;
 use crate::container::fields::{field, resource};
 use crate::pod::model::spec_of;
 use crate::tokens::TokenKey;
-use k8s_openapi::api::core::v1::{
+use orlop_types::core::v1::{
     ConfigMapVolumeSource, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, SecretVolumeSource,
 };
 use std::collections::BTreeMap;
@@ -215,7 +215,7 @@ fn token_file(token: &str, pod: &Pod, mode: i32) -> File {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use k8s_openapi::api::core::v1::ConfigMap;
+    use orlop_types::core::v1::ConfigMap;
     use serde_json::json;
     use std::sync::Arc;
 

@@ -1,9 +1,10 @@
 use crate::wire;
 use crate::{Config, Dns};
 use hickory_proto::rr::RecordType;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Object;
 use orlop_client::{Delta, ServiceInformers, ServiceSubscriber};
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::{ENDPOINT_SLICES, SERVICES};
 use serde_json::json;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
@@ -12,15 +13,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio_util::sync::CancellationToken;
 
+/// Holds the caches once the earlier subscribers have been told that they are synced.
+#[derive(Default)]
+struct Synced(std::sync::OnceLock<orlop_client::ServiceCaches>);
+
+impl ServiceSubscriber for Synced {
+    fn on_service(&self, _: &Delta) {}
+    fn on_slice(&self, _: &Delta) {}
+    fn on_synced(&self, caches: &orlop_client::ServiceCaches) {
+        self.0.get_or_init(|| caches.clone());
+    }
+}
+
 /// A server with a headless Service of 100 pods.
-fn dns(directory: &std::path::Path, listen: SocketAddrV4) -> Dns {
-    let config = Config {
-        listen,
-        domain: "Cluster.Local".to_owned(),
-        networks: vec![],
-        resolv_conf: "".into(),
-        checkpoint: directory.join("dns.json"),
-    };
+fn dns(listen: SocketAddrV4) -> Dns {
+    let config =
+        Config { listen, domain: "Cluster.Local".to_owned(), networks: vec![], resolv_conf: "".into() };
     let dns = Dns::new(config).unwrap();
     let delta = |object| Delta { old: None, new: Some(Arc::new(Object::from_value(&object).unwrap())) };
     dns.on_service(&delta(
@@ -41,11 +49,10 @@ fn asked(dnssec: Option<bool>) -> Vec<u8> {
 
 #[tokio::test]
 async fn queries_are_answered_over_udp_and_tcp() {
-    let directory = tempfile::tempdir().unwrap();
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let listen = SocketAddrV4::new([127, 0, 0, 1].into(), free);
     let cancel = CancellationToken::new();
-    let running = tokio::spawn(dns(directory.path(), listen).run(cancel.clone()));
+    let running = tokio::spawn(dns(listen).run(cancel.clone()));
 
     let mut stream = loop {
         match TcpStream::connect(listen).await {
@@ -80,8 +87,7 @@ async fn queries_are_answered_over_udp_and_tcp() {
 
 #[test]
 fn any_message_is_handled() {
-    let directory = tempfile::tempdir().unwrap();
-    let dns = dns(directory.path(), SocketAddrV4::new([127, 0, 0, 1].into(), 1));
+    let dns = dns(SocketAddrV4::new([127, 0, 0, 1].into(), 1));
     let question = asked(Some(true));
     assert!(dns.answer(&question).is_some());
     for length in 0..question.len() {
@@ -92,9 +98,7 @@ fn any_message_is_handled() {
 
 #[tokio::test]
 async fn every_subscriber_of_the_shared_informers_follows_services_without_a_proxy() {
-    const SERVICES: Gvr = Gvr::new("", "v1", "services");
-    const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
-    let (api, directory) = (MemoryApi::new(), tempfile::tempdir().unwrap());
+    let api = MemoryApi::new();
     let metadata = json!({"name": "db", "namespace": "shop"});
     api.put(&SERVICES, json!({"metadata": metadata, "spec": {"clusterIP": "None"}})).unwrap();
     let config = Config {
@@ -102,22 +106,24 @@ async fn every_subscriber_of_the_shared_informers_follows_services_without_a_pro
         domain: "cluster.local".to_owned(),
         networks: vec![],
         resolv_conf: "".into(),
-        checkpoint: directory.path().join("dns.json"),
     };
     let servers = [config.clone(), config].map(|config| Dns::new(config).unwrap());
     let (mut informers, cancel) = (ServiceInformers::new(api.client()), CancellationToken::new());
     servers.iter().for_each(|dns| informers.subscribe(Arc::new(dns.clone())));
+    let synced = Arc::new(Synced::default());
+    informers.subscribe(synced.clone());
     let running = tokio::spawn(informers.run(cancel.clone()));
-    let are_synced = || servers.iter().all(|dns| dns.known.borrow().is_some());
+    let are_synced = || synced.0.get().is_some();
     eventually("both servers are synced", are_synced).await.unwrap();
 
     let labels = json!({"kubernetes.io/service-name": "db"});
     let metadata = json!({"name": "db-a", "namespace": "shop", "labels": labels});
-    api.put(&SLICES, json!({"metadata": metadata, "endpoints": [{"addresses": ["10.244.0.7"]}]})).unwrap();
+    api.put(&ENDPOINT_SLICES, json!({"metadata": metadata, "endpoints": [{"addresses": ["10.244.0.7"]}]}))
+        .unwrap();
     let resolves =
         |dns: &Dns| dns.answer(&asked(None)).is_some_and(|bytes| bytes.ends_with(&[10, 244, 0, 7]));
     eventually("both servers resolve the endpoint", || servers.iter().all(resolves)).await.unwrap();
-    let caches = servers[0].known.borrow().clone().unwrap();
+    let caches = synced.0.get().unwrap();
     assert_eq!((caches.slices_of("shop", "db").len(), caches.slices_of("other", "db").len()), (1, 0));
 
     cancel.cancel();

@@ -8,14 +8,11 @@ use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_proxy::Proxy;
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Connection, Host, Netns, at, wait_until};
+use orlop_types::resources::{ENDPOINT_SLICES, NODES, SERVICES};
 use serde_json::{Value, json};
 use std::net::UdpSocket;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-
-const NODES: Gvr = Gvr::new("", "v1", "nodes");
-const SERVICES: Gvr = Gvr::new("", "v1", "services");
-const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 /// A node with one pod, `10.244.N.2`.
 struct Node {
@@ -65,7 +62,10 @@ impl Node {
     /// Simulates the exit of the process.
     fn stop(&mut self) {
         self.cancel.cancel();
-        self.network = None;
+        // The next process finds the podCIDR in its saved Node.
+        if let Some(network) = self.network.take() {
+            self.config.pod_cidr = network.pod_cidr();
+        }
     }
 
     /// Returns the entries that lead to other nodes.
@@ -419,7 +419,7 @@ fn services_work_between_all_nodes() {
             }),
         );
         put(
-            &SLICES,
+            &ENDPOINT_SLICES,
             json!({
                 "metadata": {
                     "name": name, "namespace": "default", "labels": {"kubernetes.io/service-name": name},

@@ -1,11 +1,13 @@
 //! Publishes the key and the state of the WireGuard device on this node's Node.
 
 use super::WireGuardStatus;
-use crate::route_controller::{NODES, RETRY};
+use crate::route_controller::RETRY;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::items;
 use orlop_apimachinery::node_network::{WIREGUARD_KEY, WIREGUARD_READY};
-use orlop_client::{ApiClient, ApiError, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, Informer, ListOptions, Patch};
+use orlop_types::core::v1::Node;
+use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
 use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
@@ -21,8 +23,8 @@ pub(crate) async fn run(
     let changed = Arc::new(Notify::new());
     let notify = changed.clone();
     let own = ListOptions { field_selector: format!("metadata.name={name}"), ..ListOptions::default() };
-    let informer =
-        Informer::new(client.clone(), NODES, own).with_handler(Box::new(move |_| notify.notify_one()));
+    let informer = Informer::new(client.clone(), NODES.clone(), own)
+        .with_handler(Box::new(move |_| notify.notify_one()));
     let (nodes, watch) = informer.start(cancel.clone());
     let work = async {
         loop {
@@ -42,31 +44,30 @@ pub(crate) async fn run(
 }
 
 async fn publish(client: &dyn ApiClient, node: &Object, current: WireGuardStatus) -> Result<(), ApiError> {
-    let nodes = NODES;
-    let (at, options) = (ResourceRef::new(&nodes, "", node.name()), WriteOptions::default());
+    let nodes = Api::<Node>::all(client);
     let key = current.public_key.as_ref().map(super::PublicKey::as_str);
     if key != node.annotation(WIREGUARD_KEY).as_deref() {
         let patch = json!({"metadata": {"annotations": {WIREGUARD_KEY: key}}});
-        client.patch(at, PatchType::Merge, patch.to_string().into(), &options).await?;
+        nodes.patch(node.name(), Patch::merge(patch)).await?;
     }
+
     let (status, reason, message) = match &current.problem {
         Some((reason, message)) => ("False", *reason, message.as_str()),
         None if key.is_some() => ("True", "DeviceReady", "pod traffic to other nodes is encrypted"),
         None => return Ok(()),
     };
-    let stored = node.to_value();
-    let old = items(&stored["status"]["conditions"])
-        .find(|it| it["type"] == WIREGUARD_READY && it["status"] == status);
-    if old.is_some_and(|old| old["message"] == message) {
+    let stored = Node::decode(node)?;
+    let old = stored.condition(WIREGUARD_READY).filter(|old| old.status == status);
+    if old.as_ref().is_some_and(|old| old.message == message) {
         return Ok(());
     }
-    let now = json!(format!("{:.0}", jiff::Timestamp::now()));
+
+    let now = jiff::Timestamp::now();
+    let since = old.map_or(Some(now), |old| old.last_transition_time);
+    let in_seconds = |time: jiff::Timestamp| format!("{time:.0}");
     let patch = json!({"status": {"conditions": [{
         "type": WIREGUARD_READY, "status": status, "reason": reason, "message": message,
-        "lastHeartbeatTime": now, "lastTransitionTime": old.map_or(&now, |old| &old["lastTransitionTime"]),
+        "lastHeartbeatTime": in_seconds(now), "lastTransitionTime": since.map(in_seconds),
     }]}});
-    client
-        .patch(at.subresource("status"), PatchType::StrategicMerge, patch.to_string().into(), &options)
-        .await
-        .map(drop)
+    nodes.patch_status(node.name(), Patch::strategic(patch)).await.map(drop)
 }

@@ -4,7 +4,7 @@
 use super::{Worker, local, set_up_bridge};
 use crate::cidr::PodAddresses;
 use crate::links::{self, LinkError};
-use crate::{Ipv4Net, NetworkError, checkpoint, io};
+use crate::{Ipv4Net, NetworkError};
 
 impl Worker {
     /// Switches new pods to another CIDR. Running pods keep their addresses.
@@ -16,7 +16,6 @@ impl Worker {
         self.ranges.retain(|range| *range != cidr);
         self.ranges.insert(0, cidr);
         self.bridge = set_up_bridge(&self.config, &self.handle, &self.ranges, self.mtu).await?;
-        checkpoint::save(&self.config.state, cidr).map_err(io(&self.config.state))?;
         self.addresses.move_to(cidr);
         self.retire_ranges().await?;
         self.apply_cidrs().await

@@ -5,13 +5,15 @@ use crate::config::NodeConfig;
 use crate::container::files::HostnameTooLong;
 use crate::container::{dns, nvidia, sandbox};
 use crate::events::{Recorder, Severity};
+use crate::logs;
+use crate::objects::FIRST_READ_TIMEOUT;
 use crate::pod::model::spec_of;
-use crate::{api, logs, state_file};
-use k8s_openapi::api::core::v1::Pod;
-use orlop_apimachinery::json;
-use orlop_client::{ApiClient, ApiError};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_container::cri::{PodSandboxState, PodSandboxStatus};
 use orlop_container::{Runtime, RuntimeError};
+use orlop_record::{Bare, Record};
+use orlop_types::core::v1::Pod;
+use orlop_types::node::v1::RuntimeClass;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -80,13 +82,14 @@ impl Sandboxes {
             return Ok(String::new());
         };
         let file = self.config.pod_dir(uid).join("handler.json");
-        if let Some(handler) = state_file::read(&file) {
+        if let Some(Bare(handler)) = Bare::read_file_or_warn(&file) {
             return Ok(handler);
         }
-        let class = api::get(self.client.as_ref(), &api::RUNTIME_CLASSES, "", class).await?;
-        let handler = json::key::text(&class.to_value(), "handler").to_owned();
-        state_file::write(&file, &handler).map_err(SandboxError::SaveHandler)?;
-        Ok(handler)
+
+        let classes = Api::<RuntimeClass>::all(&*self.client).with_timeout(FIRST_READ_TIMEOUT);
+        let handler = Bare(classes.get(class).await?.handler);
+        handler.write_file_and_directory(&file).map_err(SandboxError::SaveHandler)?;
+        Ok(handler.0)
     }
 
     pub(crate) async fn inspect(&self, id: &str) -> Result<PodSandboxStatus, RuntimeError> {

@@ -2,7 +2,7 @@
 
 use super::super::model::{Health, Instance, Sandbox, StopKind};
 use super::*;
-use k8s_openapi::api::core::v1::Pod;
+use orlop_types::core::v1::Pod;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

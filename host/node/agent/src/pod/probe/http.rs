@@ -6,7 +6,7 @@ use super::{DialError, PortError, authority, connect, host_of, port_number};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper_util::rt::TokioIo;
-use k8s_openapi::api::core::v1::{Container, HTTPGetAction, HTTPHeader};
+use orlop_types::core::v1::{Container, HTTPGetAction, HTTPHeader};
 use std::net::IpAddr;
 use std::time::Duration;
 use url::Url;

@@ -2,8 +2,8 @@
 
 use super::{ProbeKind, ProbeResult};
 use crate::histogram::Histogram;
-use k8s_openapi::api::core::v1::Pod;
 use orlop_telemetry::metrics::Exposition;
+use orlop_types::core::v1::Pod;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::super::model::{FailedProbe, Health, Op, Sandbox, StartFailure, Stop, StopKind, spec_hash};
 use super::*;
-use k8s_openapi::api::core::v1::Pod;
+use orlop_types::core::v1::Pod;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

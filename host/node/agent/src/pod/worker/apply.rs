@@ -2,13 +2,13 @@
 //! worker's operations.
 
 use super::{Worker, after};
-use crate::api::delete_pod;
 use crate::events::Severity;
 use crate::pod::actions::Outcome;
 use crate::pod::actions::containers::KillInputs;
 use crate::pod::actions::start::{StartInputs, TargetContainer};
 use crate::pod::decide::{Action, KillReason};
 use crate::pod::model::{Claims, Image, Op, Removal, SandboxOp, State, StopKind, Volumes};
+use crate::pods::delete_pod;
 use jiff::Timestamp;
 
 impl Worker {

@@ -6,8 +6,8 @@ use crate::dra::references::has_claims;
 use crate::pod::backoff::signed_delay;
 use crate::pod::model::Claims;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::PodStatus;
 use orlop_apimachinery::ErrorChain;
+use orlop_types::core::v1::PodStatus;
 
 const FIRST_BACKOFF: SignedDuration = SignedDuration::from_secs(1);
 const MAX_BACKOFF: SignedDuration = SignedDuration::from_secs(16);

@@ -3,12 +3,12 @@
 use super::Worker;
 use crate::pod::actions::Outcome;
 use crate::pod::model::{ContainerModel, Image, Instance, PodModel, Role, State, Volumes};
-use k8s_openapi::api::core::v1::PodStatus;
 use orlop_apimachinery::ErrorChain;
 use orlop_telemetry::metrics::{
     Histogram, HistogramVec, IntCounter, IntCounterVec, counter, counters, exponential, histogram, histograms,
 };
 use orlop_telemetry::traces::{Context, Span};
+use orlop_types::core::v1::PodStatus;
 use std::sync::LazyLock;
 use std::time::Instant;
 

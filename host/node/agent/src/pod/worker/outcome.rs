@@ -1,9 +1,9 @@
 //! Applies the outcomes of finished operations to the model.
 
 use super::*;
-use crate::api::is_permanent;
 use crate::pod::lifecycle::HookError;
 use crate::volumes::Setup;
+use orlop_types::prelude::*;
 
 /// The time for a hook to start, which it cannot do in a frozen container. After that, it is frozen with the container.
 const HOOK_START_TIME: std::time::Duration = std::time::Duration::from_secs(5);
@@ -405,11 +405,10 @@ impl Worker {
     ) {
         let Some(sent) = self.status_sent.take() else { return };
         let (left, permanent, why) = match result {
-            Ok(object) => match object.parse::<Pod>() {
+            Ok(object) => match Pod::decode(&object) {
                 Ok(pod) => {
                     let status = pod.status.unwrap_or_default();
-                    let stored = serde_json::to_value(&status).unwrap_or_default();
-                    let left = status_patch(object.uid(), &stored, &sent);
+                    let left = status_patch(object.uid(), &status, &sent);
                     let resource_version = object.meta().resource_version;
                     if let Some(api) = &mut self.api
                         && api.resource_version < resource_version
@@ -422,14 +421,16 @@ impl Worker {
                         Some(left) => (left, true, "the API server stored a different status".to_owned()),
                     }
                 }
-                Err(error) => (patch.clone(), true, format!("cannot decode the response: {error}")),
+                Err(error) => {
+                    (patch.clone(), true, format!("cannot decode the response: {}", ErrorChain(&error)))
+                }
             },
             // If the object is gone or was replaced, the pod's source will report that.
             Err(e) if e.is_not_found() || e.is_conflict() => {
                 self.throttle.on_rejected(patch, false, now);
                 return;
             }
-            Err(e) => (patch.clone(), is_permanent(&e), ErrorChain(&e).to_string()),
+            Err(e) => (patch.clone(), !e.is_transient(), ErrorChain(&e).to_string()),
         };
         let (namespace, name) = (self.model.namespace(), self.model.name());
         if self.throttle.on_rejected(&left, permanent, now) {

@@ -3,7 +3,7 @@
 use super::{BackOff, Instance, Sandbox, State, Stop, StopKind, Timestamp, Worker};
 use crate::pod::model::{Health, Image, spec_hash};
 use crate::shutdown::interruption::Interruption;
-use k8s_openapi::api::core::v1::ContainerStatus;
+use orlop_types::core::v1::ContainerStatus;
 
 /// Sandboxes and containers of one pod, as found when the agent started.
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ impl Worker {
     fn restore_health(
         &mut self,
         at: usize,
-        spec: &k8s_openapi::api::core::v1::Container,
+        spec: &orlop_types::core::v1::Container,
         status: Option<&ContainerStatus>,
     ) {
         let Some(c) = self.model.containers.get_mut(at) else { return };
@@ -113,7 +113,7 @@ impl Worker {
     fn restore_from_status(
         &mut self,
         at: usize,
-        spec: &k8s_openapi::api::core::v1::Container,
+        spec: &orlop_types::core::v1::Container,
         status: &ContainerStatus,
         now: Timestamp,
     ) {

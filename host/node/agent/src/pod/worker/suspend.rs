@@ -8,7 +8,8 @@ use crate::shutdown::interruption::Interruption;
 use futures::future::{OptionFuture, join};
 use jiff::Timestamp;
 use orlop_apimachinery::ErrorChain;
-use orlop_client::ApiClient;
+use orlop_client::{Api, ApiClient, Patch};
+use orlop_types::core::v1::Pod;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +70,9 @@ async fn report_not_ready(client: &dyn ApiClient, namespace: &str, name: &str, u
     });
     let patch = json!({"metadata": {"uid": uid}, "status": {"conditions": [ready]}});
 
-    if let Err(error) = crate::api::patch_status(client, namespace, name, patch.to_string().into()).await {
+    if let Err(error) =
+        Api::<Pod>::namespaced(client, namespace).patch_status(name, Patch::strategic(patch)).await
+    {
         tracing::warn!(namespace, name, error = %ErrorChain(&error), "cannot report that a pod is stopping");
     }
 }

@@ -63,8 +63,13 @@ impl Wire {
         if self.status {
             return Some(self.encode(ERROR, status));
         }
-        let status: serde_json::Value = serde_json::from_slice(status).ok()?;
-        status["message"].as_str().map(|message| self.encode(ERROR, message.as_bytes()))
+
+        #[derive(serde::Deserialize)]
+        struct Failure {
+            message: String,
+        }
+        let Failure { message } = serde_json::from_slice(status).ok()?;
+        Some(self.encode(ERROR, message.as_bytes()))
     }
 
     fn encode(self, channel: u8, data: &[u8]) -> Message {

@@ -6,16 +6,16 @@ use super::entry::{Entry, PodName};
 use super::location::Location;
 use super::record::Directory;
 use super::{InUseError, with_timeout};
-use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
 use crate::container::sandbox::POD_UID;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::volumes::{claim, local_path, subpath};
-use k8s_openapi::api::core::v1::Pod;
-use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_container::cri::{ContainerFilter, ContainerState};
 use orlop_container::{Runtime, mount_table};
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,11 +30,11 @@ pub(super) struct RunningMount {
 }
 
 /// Only logs failures, because one volume must not keep the node from starting.
-pub(crate) async fn run(config: &Arc<NodeConfig>, runtime: &dyn Runtime, checkpoint: Arc<Checkpoint>) {
+pub(crate) async fn run(config: &Arc<NodeConfig>, runtime: &dyn Runtime, saved_pods: &[Arc<Object>]) {
     let own = config.clone();
     let mut results = vec![with_timeout(move || follow_data_directory(&own)).await];
 
-    let adoptions = running_mounts(config, runtime, checkpoint).await.into_iter().map(|mount| {
+    let adoptions = running_mounts(config, runtime, saved_pods).await.into_iter().map(|mount| {
         let volumes = config.volumes_in_use.clone();
         with_timeout(move || {
             let mut entry = Entry::lock(&volumes, &mount.volume)?;
@@ -66,7 +66,7 @@ fn follow_data_directory(config: &NodeConfig) -> Result<(), InUseError> {
 async fn running_mounts(
     config: &NodeConfig,
     runtime: &dyn Runtime,
-    checkpoint: Arc<Checkpoint>,
+    saved_pods: &[Arc<Object>],
 ) -> Vec<RunningMount> {
     let filter = ContainerFilter { state: Some(ContainerState::Running), ..ContainerFilter::default() };
     let running = runtime.list_containers(filter).await.unwrap_or_else(|error| {
@@ -75,14 +75,14 @@ async fn running_mounts(
     });
 
     let mut mounts = Vec::new();
-    for object in tokio::task::spawn_blocking(move || checkpoint.pods()).await.unwrap_or_default() {
+    for object in saved_pods {
         let uid = object.uid();
         let volumes = claim::local_paths(&config.pod_dir(uid)).await;
         if volumes.is_empty() {
             continue;
         }
         // The node reports a pod that it cannot decode when it loads it.
-        let Ok(pod) = object.parse::<Pod>() else { continue };
+        let Ok(pod) = Pod::decode(object) else { continue };
 
         for container in running.iter().filter(|it| it.labels.get(POD_UID).is_some_and(|of| of == uid)) {
             let spec = all_containers(spec_of(&pod)).find(|spec| spec.name == container.metadata.name);

@@ -34,7 +34,7 @@ pub(crate) struct PodName {
 }
 
 impl PodName {
-    pub(crate) fn of(pod: &k8s_openapi::api::core::v1::Pod, uid: &str) -> Self {
+    pub(crate) fn of(pod: &orlop_types::core::v1::Pod, uid: &str) -> Self {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let name = pod.metadata.name.as_deref().unwrap_or_default();
         Self { uid: uid.to_owned(), name: format!("{namespace}/{name}") }

@@ -1,13 +1,14 @@
 //! Compares the volumes in use periodically, and reports conflicts in the log, as Events and on the Node.
 
 use super::{InUseError, VolumeConflict, with_timeout};
-use crate::api::{self, NODES, VOLUMES};
 use crate::config::NodeConfig;
 use crate::events::{Recorder, Severity, Subject};
+use crate::objects::FIRST_READ_TIMEOUT;
 use crate::volumes::local_path::{expected, has_provisioned_name};
 use futures::StreamExt;
 use orlop_apimachinery::{ErrorChain, Object};
-use orlop_client::{ApiClient, Cache, ResourceRef};
+use orlop_client::{Api, ApiClient, Cache, DynamicApi, Patch};
+use orlop_types::core::v1 as core;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -69,7 +70,7 @@ impl Monitor {
             let Ok(users) = with_timeout(move || volumes.users(&directory)).await else { continue };
 
             for name in users.keys() {
-                let volume = match api::get(self.client.as_ref(), &VOLUMES, "", name).await {
+                let volume = match self.persistent_volumes().get(name).await {
                     Err(error) if error.is_not_found() => continue,
                     volume => volume.map_err(std::io::Error::other)?,
                 };
@@ -130,7 +131,7 @@ impl Monitor {
         }
 
         for (name, uid) in &users {
-            match api::get(self.client.as_ref(), &VOLUMES, "", name).await {
+            match self.persistent_volumes().get(name).await {
                 Ok(volume) if volume.uid() != uid => {}
                 Err(error) if error.is_not_found() => {}
                 _ => return Ok(()),
@@ -156,6 +157,10 @@ impl Monitor {
         }
     }
 
+    fn persistent_volumes(&self) -> DynamicApi<'_> {
+        Api::<core::PersistentVolume>::all(&*self.client).undecoded().with_timeout(FIRST_READ_TIMEOUT)
+    }
+
     async fn annotate(&self, conflicts: &Conflicts) {
         let Some(node) = self.node.get("", &self.config.node_name) else { return };
         let listed: Vec<_> = conflicts.values().flatten().take(MAX_ANNOTATED).collect();
@@ -165,8 +170,8 @@ impl Monitor {
         }
 
         let patch = json!({"metadata": {"annotations": {ANNOTATION: desired}}});
-        let at = ResourceRef::new(&NODES, "", &self.config.node_name);
-        if let Err(error) = api::patch(self.client.as_ref(), at, &patch).await {
+        let nodes = Api::<core::Node>::all(&*self.client).with_timeout(FIRST_READ_TIMEOUT);
+        if let Err(error) = nodes.patch(&self.config.node_name, Patch::strategic(patch)).await {
             tracing::debug!(%error, "cannot report the replaced volumes yet");
         }
     }

@@ -13,7 +13,7 @@ use std::path::Path;
 /// Returns the size that a volume is limited to, in bytes.
 pub(super) fn limit(volume: &Object) -> Option<NonZeroU64> {
     volume.label(LIMIT_ON)?;
-    let size = Quantity::parse(volume.to_value()["spec"]["capacity"]["storage"].as_str()?).ok()?;
+    let size = Quantity::parse(&super::spec_of_volume(volume)?.capacity?.get("storage")?.0).ok()?;
     NonZeroU64::new(size.value().try_into().ok()?)
 }
 

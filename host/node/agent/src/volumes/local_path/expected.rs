@@ -5,14 +5,15 @@
 //! left records that in a file, because a restore of the cluster or an old manifest can lead the volume back there.
 
 use super::foreign;
-use crate::api::{self, VOLUMES};
 use crate::config::NodeConfig;
+use crate::objects::FIRST_READ_TIMEOUT;
 use crate::volumes::error::SetupError;
-use k8s_openapi::api::core::v1::Pod;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{ANY_NODE, EXPECTS_DATA, PersistentVolume};
 use orlop_client::transfer::VolumeContents;
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError, Patch};
+use orlop_types::core::v1 as core;
+use orlop_types::core::v1::Pod;
 use serde_json::json;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -136,7 +137,8 @@ pub(in crate::volumes) async fn record_data(
     name: &str,
     uid: &str,
 ) -> Result<(), ApiError> {
-    let object = api::get(client, &VOLUMES, "", name).await?;
+    let volumes = Api::<core::PersistentVolume>::all(client).with_timeout(FIRST_READ_TIMEOUT);
+    let object = volumes.undecoded().get(name).await?;
     let is_due = |volume: PersistentVolume| {
         volume.uid() == uid
             && volume.provisioned_on().is_none()
@@ -147,7 +149,7 @@ pub(in crate::volumes) async fn record_data(
     }
 
     let patch = json!({"metadata": {"uid": uid, "annotations": {EXPECTS_DATA: node}}});
-    api::patch(client, ResourceRef::new(&VOLUMES, "", name).subresource("status"), &patch).await.map(drop)
+    volumes.patch_status(name, Patch::strategic(patch)).await.map(drop)
 }
 
 #[cfg(test)]

@@ -4,13 +4,14 @@
 //! provisioner reads the report so that it gives them no empty directory.
 
 use super::{Expiring, Owner, directories};
-use crate::api::{self, NODES, VOLUMES};
 use crate::config::NodeConfig;
+use crate::objects::FIRST_READ_TIMEOUT;
 use crate::volumes::local_path::{after_move, disk};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{HAS_ORPHANS, LIMIT_ON, ORPHANS, PersistentVolume, RESTORING_ON};
 use orlop_client::transfer::{KeptState, KeptVolume};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError, ListOptions, Patch};
+use orlop_types::core::v1 as core;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io;
@@ -103,8 +104,10 @@ pub(crate) async fn find(
             break;
         }
 
-        for object in
-            client.list(&VOLUMES, &ListOptions { label_selector, ..ListOptions::default() }).await?.items
+        for object in Api::<core::PersistentVolume>::all(client)
+            .undecoded()
+            .list_matching(&ListOptions::labels(label_selector))
+            .await?
         {
             let volume = PersistentVolume::of(&object)?;
             found.retain(|(path, owner)| match relation(&volume, path, owner, &config.node_name) {
@@ -178,8 +181,8 @@ impl Report {
                 "labels": {ORPHANS: report.label()},
                 "annotations": {ORPHANS: report.claims},
             });
-            api::patch(client, ResourceRef::new(&NODES, "", node.name()), &json!({"metadata": metadata}))
-                .await?;
+            let nodes = Api::<core::Node>::all(client).with_timeout(FIRST_READ_TIMEOUT);
+            nodes.patch(node.name(), Patch::strategic(json!({"metadata": metadata}))).await?;
         }
         Ok(report)
     }

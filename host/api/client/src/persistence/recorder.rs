@@ -1,8 +1,8 @@
 //! Saves the events of a watch before its informer gets them.
 
 use super::collection::Collection;
+use crate::api::{ApiError, WatchEvent, WatchStream};
 use futures::stream::{self, ReadyChunks, StreamExt};
-use orlop_client::{ApiError, WatchEvent, WatchStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio_util::sync::CancellationToken;

@@ -1,17 +1,19 @@
 //! The objects of each watch, in memory and in a [`Log`].
 //!
-//! A change is in the log before its informer gets it. A log that misses a change is removed first, because old objects
-//! would replace newer rules in the kernel. If the disk refuses that too, a marker in memory lasts as long as those rules.
+//! A change is in the log before its informer gets it. The log has one of two names. `*.jsonl` may be replayed, and
+//! `*.older` may lack changes. A log that misses a change is renamed first, because old objects would replace newer rules in
+//! the kernel. If the disk refuses that too, a marker in memory lasts as long as those rules.
 
-use super::log::{self, Change, Key, Log, key};
+use super::log::{self, Change, Guarantee, Key, Log, key};
+use crate::api::{ListOptions, WatchEvent};
 use orlop_apimachinery::{Gvr, Object};
-use orlop_client::WatchEvent;
+use orlop_types::resources::SECRETS;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -25,6 +27,10 @@ const RETRY_PAUSE: Duration = Duration::from_mins(1);
 /// The interval of removing what has not been watched for a whole interval. An informer retries far more often.
 const SWEEP_INTERVAL: Duration = Duration::from_mins(5);
 
+/// The extension of a log that may be replayed.
+const CURRENT: &str = "jsonl";
+/// The extension of a log that may lack changes.
+const OLDER: &str = "older";
 /// The extension of the marker of a log that is outdated, but could not be removed.
 const OUTDATED: &str = "outdated";
 
@@ -39,14 +45,18 @@ impl<'a> Selection<'a> {
         Self { gvr, scope: [namespace, labels, fields] }
     }
 
+    pub(super) fn of_list(gvr: &'a Gvr, options: &'a ListOptions) -> Self {
+        Self::new(gvr, &options.namespace, &options.label_selector, &options.field_selector)
+    }
+
     pub(super) fn is_secret(&self) -> bool {
-        *self.gvr == Gvr::new("", "v1", "secrets")
+        *self.gvr == SECRETS
     }
 
     fn file_name(&self) -> String {
         let Gvr { group, version, resource } = self.gvr;
         let digest = Sha256::digest(format!("{group}\n{version}\n{}", self.scope.join("\n")));
-        format!("{resource}-{:.32}.jsonl", hex::encode(digest))
+        format!("{resource}-{:.32}.{CURRENT}", hex::encode(digest))
     }
 }
 
@@ -66,17 +76,23 @@ struct State {
     /// `Some` while the file has exactly these objects.
     log: Option<Log>,
     failed_at: Option<Instant>,
+    /// Imported objects that could not be written.
+    imported: Option<Vec<Arc<Object>>>,
 }
 
 /// The objects of one [`Selection`]. Each open watch holds a reference. Its methods block.
 pub(super) struct Collection {
     path: PathBuf,
+    /// `None` for Secrets, which are removed once they are not current.
+    older_path: Option<PathBuf>,
     /// `None` if there is no directory in memory.
     outdated_marker: Option<PathBuf>,
     boot: Arc<str>,
     state: Mutex<State>,
     /// Whether a watch was requested since the last sweep.
     is_requested: AtomicBool,
+    /// Whether a replaying client has watched these objects, so that the log must be current.
+    pub(super) is_replayed: AtomicBool,
     /// The number of open watches that record here.
     pub(super) recorders: AtomicUsize,
 }
@@ -130,8 +146,8 @@ impl Collection {
         }
     }
 
-    /// Returns the last known objects, from this process or an earlier one.
-    pub(super) fn objects(&self) -> Option<Vec<Arc<Object>>> {
+    /// Returns the objects that an informer has last received, in this process or an earlier one.
+    pub(super) fn current(&self) -> Option<Vec<Arc<Object>>> {
         let state = self.state.lock();
         if let Some(objects) = &state.objects {
             return Some(existing(objects).cloned().collect());
@@ -140,13 +156,27 @@ impl Collection {
         if self.outdated_marker.as_ref().is_some_and(|marker| marker.exists()) {
             return None;
         }
-        match log::read(&self.path, &self.boot) {
-            Ok(objects) => Some(objects),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "ignoring saved objects; waiting for a master");
-                None
-            }
+        if_usable(&self.path, log::read_current(&self.path, &self.boot))
+    }
+
+    /// Like [`Self::current`], but accepts older objects.
+    pub(super) fn last_known(&self) -> Option<Vec<Arc<Object>>> {
+        let state = self.state.lock();
+        if let Some(objects) = &state.objects {
+            return Some(existing(objects).cloned().collect());
+        }
+
+        // Both files exist only after an import, which is then the newer one.
+        let mut paths = self.older_path.iter().chain([&self.path]);
+        state.imported.clone().or_else(|| paths.find_map(|path| if_usable(path, log::read_last_known(path))))
+    }
+
+    pub(super) fn import(&self, objects: Vec<Arc<Object>>) {
+        let Some(path) = &self.older_path else { return };
+        let mut state = self.state.lock();
+        if let Err(error) = Log::create(path, &self.boot, Guarantee::LastKnown, objects.iter()) {
+            tracing::warn!(path = %path.display(), %error, "cannot save objects for a restart without a master");
+            state.imported = Some(objects);
         }
     }
 
@@ -155,20 +185,43 @@ impl Collection {
         let mut state = self.state.lock();
         if self.recorders.load(Ordering::SeqCst) == 0 {
             *state = State::default();
-            self.remove_log();
+            self.retire_log();
         }
     }
 
     fn write_snapshot(&self, state: &mut State) {
         let Some(objects) = &state.objects else { return };
-        match Log::create(&self.path, &self.boot, existing(objects)) {
+        let created = match &self.older_path {
+            Some(path) if !self.is_replayed.load(Ordering::SeqCst) => self.create_older_log(path, objects),
+            _ => self.create_current_log(objects),
+        };
+
+        match created {
             Ok(log) => {
                 state.log = Some(log);
                 state.failed_at = None;
-                // If the marker stays, a restart only waits for a master.
-                let _ = self.outdated_marker.as_ref().map(fs::remove_file);
+                state.imported = None;
             }
             Err(error) => self.fail(state, &error),
+        }
+    }
+
+    fn create_current_log(&self, objects: &Objects) -> io::Result<Log> {
+        let log = Log::create(&self.path, &self.boot, Guarantee::Current, existing(objects))?;
+
+        // If these files stay, a restart only waits for a master or gets older objects.
+        for path in self.outdated_marker.iter().chain(&self.older_path) {
+            let _ = fs::remove_file(path);
+        }
+        Ok(log)
+    }
+
+    fn create_older_log(&self, path: &Path, objects: &Objects) -> io::Result<Log> {
+        self.retire_log();
+        if path.exists() {
+            Log::create(path, &self.boot, Guarantee::LastKnown, existing(objects))
+        } else {
+            Log::create_unsynced(path, &self.boot, existing(objects))
         }
     }
 
@@ -177,10 +230,18 @@ impl Collection {
         if state.failed_at.replace(Instant::now()).is_none() {
             tracing::warn!(path = %self.path.display(), %error, "cannot save objects for a restart without a master; retrying");
         }
-        self.remove_log();
+        self.retire_log();
     }
 
-    fn remove_log(&self) {
+    /// Ensures that the log is not replayed.
+    fn retire_log(&self) {
+        if self
+            .older_path
+            .as_ref()
+            .is_some_and(|older| self.path.is_file() && orlop_durable::rename(&self.path, older).is_ok())
+        {
+            return;
+        }
         let Err(error) = log::remove(&self.path) else { return };
 
         let is_marked = self.outdated_marker.as_ref().is_some_and(|marker| fs::write(marker, "").is_ok());
@@ -189,8 +250,18 @@ impl Collection {
         }
     }
 
-    /// Seals the log, or replaces one that is long or has failed.
+    /// Makes the log durable, or replaces one that is long or has failed.
     fn maintain(&self) {
+        self.seal_or_compact();
+
+        // Events must not wait for this sync, so it runs without the lock.
+        let is_unsynced = self.state.lock().log.as_mut().is_some_and(Log::take_unsynced);
+        if is_unsynced && let Some(Err(error)) = self.older_path.as_deref().map(log::sync) {
+            self.fail(&mut self.state.lock(), &error);
+        }
+    }
+
+    fn seal_or_compact(&self) {
         let state = &mut *self.state.lock();
         let needs_snapshot = state.log.as_ref().is_some_and(Log::needs_compaction)
             || state.failed_at.is_some_and(|at| at.elapsed() >= RETRY_PAUSE);
@@ -204,14 +275,27 @@ impl Collection {
     }
 }
 
+fn if_usable(path: &Path, objects: io::Result<Vec<Arc<Object>>>) -> Option<Vec<Arc<Object>>> {
+    match objects {
+        Ok(objects) => Some(objects),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "ignoring saved objects; waiting for a master");
+            None
+        }
+    }
+}
+
 /// Returns whether this process has staged the file.
 fn is_being_written(file: &fs::DirEntry) -> bool {
-    file.file_name().to_string_lossy().contains(&format!(".jsonl.{}-", std::process::id()))
+    file.file_name().to_string_lossy().contains(&format!(".{}-", std::process::id()))
 }
 
 /// All collections of a node.
+#[derive(Default)]
 pub(super) struct Collections {
-    directory: PathBuf,
+    /// `None` if nothing is saved.
+    directory: Option<PathBuf>,
     /// `None` if there is no directory in memory.
     secrets: Option<PathBuf>,
     /// The kernel's boot ID, or empty if it is unknown.
@@ -221,12 +305,12 @@ pub(super) struct Collections {
 
 impl Collections {
     pub(super) fn new(directory: PathBuf, secrets: Option<PathBuf>, boot: &str) -> Self {
-        Self { directory, secrets, boot: boot.into(), by_path: Mutex::default() }
+        Self { directory: Some(directory), secrets, boot: boot.into(), by_path: Mutex::default() }
     }
 
     fn path(&self, selection: &Selection<'_>) -> Option<PathBuf> {
-        let directory = if selection.is_secret() { self.secrets.as_ref()? } else { &self.directory };
-        Some(directory.join(selection.file_name()))
+        let directory = if selection.is_secret() { &self.secrets } else { &self.directory };
+        Some(directory.as_ref()?.join(selection.file_name()))
     }
 
     pub(super) fn get(&self, selection: &Selection<'_>) -> Option<Arc<Collection>> {
@@ -239,11 +323,13 @@ impl Collections {
         let collection = by_path.entry(self.path(selection)?).or_insert_with_key(|path| {
             Arc::new(Collection {
                 path: path.clone(),
+                older_path: (!selection.is_secret()).then(|| path.with_extension(OLDER)),
                 outdated_marker: (self.secrets.as_ref())
                     .map(|memory| memory.join(selection.file_name()).with_extension(OUTDATED)),
                 boot: self.boot.clone(),
                 state: Mutex::default(),
                 is_requested: AtomicBool::default(),
+                is_replayed: AtomicBool::default(),
                 recorders: AtomicUsize::default(),
             })
         });
@@ -291,12 +377,44 @@ impl Collections {
             collection.is_requested.swap(is_watched, Ordering::Relaxed) || is_watched
         });
 
-        let directories = std::iter::once(&self.directory).chain(&self.secrets);
+        let directories = self.directory.iter().chain(&self.secrets);
         for file in directories.flat_map(fs::read_dir).flatten().flatten() {
             let is_marker = file.path().extension().is_some_and(|extension| extension == OUTDATED);
-            if !by_path.contains_key(&file.path()) && !is_marker && !is_being_written(&file) {
+            if !by_path.contains_key(&file.path().with_extension(CURRENT))
+                && !is_marker
+                && !is_being_written(&file)
+            {
                 let _ = fs::remove_file(file.path());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use orlop_types::resources::SERVICES;
+    use serde_json::json;
+
+    #[test]
+    fn an_informer_that_is_behind_undoes_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let collections = Collections::new(directory.path().to_owned(), None, "boot");
+        let collection = collections.get_or_create(&Selection::new(&SERVICES, "", "", "")).unwrap();
+        let object = |name: &str, revision: &str| {
+            Arc::new(
+                Object::from_value(&json!({"metadata": {"name": name, "resourceVersion": revision}}))
+                    .unwrap(),
+            )
+        };
+        let old = [WatchEvent::Added(object("allow", "1"))];
+
+        collection.replace(&old, None);
+        collection
+            .apply(&[WatchEvent::Deleted(object("allow", "2")), WatchEvent::Added(object("deny", "3"))]);
+        collection.replace(&old, Some(1));
+        collection.apply(&old);
+        let objects = collection.current().unwrap();
+        assert_eq!(Vec::from_iter(objects.iter().map(|object| object.name())), ["deny"]);
     }
 }

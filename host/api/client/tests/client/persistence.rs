@@ -1,17 +1,21 @@
-use super::*;
-use orlop_apimachinery::Reason;
-use orlop_client::{Cache, Informer};
+//! Informers that start without a master.
+
+use orlop_apimachinery::{Gvr, Object, Reason, Status};
+use orlop_client::{
+    ApiClient, ApiError, Cache, DeleteOptions, Informer, ListOptions, Persistence, ResourceRef, WatchOptions,
+};
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::{SECRETS, SERVICES};
 use serde_json::json;
 use std::fs;
-use std::path::PathBuf;
-
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
 
 /// One run of a worker.
 struct Process {
-    client: LastKnown,
+    persistence: Persistence,
+    client: Arc<dyn ApiClient>,
     cancel: CancellationToken,
 }
 
@@ -21,14 +25,14 @@ impl Process {
     }
 
     fn start_in(api: &MemoryApi, directory: &Path, boot: &str) -> Self {
-        let collections = Collections::new(directory.join("disk"), Some(directory.join("memory")), boot);
         let cancel = CancellationToken::new();
-        let client = LastKnown::new(api.client(), collections, cancel.clone());
-        Self { client, cancel }
+        let persistence =
+            Persistence::new(directory.join("disk"), Some(directory.join("memory")), boot, cancel.clone());
+        Self { client: persistence.replaying(api.client()), persistence, cancel }
     }
 
     fn watch(&self, gvr: &Gvr) -> Cache {
-        let informer = Informer::new(Arc::new(self.client.clone()), gvr.clone(), ListOptions::default());
+        let informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default());
         let (cache, run) = informer.start(self.cancel.clone());
         tokio::spawn(run);
         cache
@@ -36,7 +40,7 @@ impl Process {
 
     async fn stop(self) {
         self.cancel.cancel();
-        self.client.run().await;
+        self.persistence.run().await;
     }
 }
 
@@ -54,7 +58,7 @@ async fn has(cache: &Cache, expected: &[&str]) {
     eventually("the cache has the objects", matches).await.unwrap();
 }
 
-async fn can_list(client: &LastKnown, gvr: &Gvr) -> bool {
+async fn can_list(client: &Arc<dyn ApiClient>, gvr: &Gvr) -> bool {
     client.watch(gvr, &WatchOptions { send_initial_events: true, ..WatchOptions::default() }).await.is_ok()
 }
 
@@ -98,9 +102,9 @@ async fn secrets_stay_off_the_disk_and_the_node_agent_gets_nothing_else() {
     first_run(&api, directory.path()).await;
     lose_masters(&api);
 
-    let client = Process::start(&api, directory.path()).client;
-    assert!(can_list(&client.only_secrets(), &SECRETS).await);
-    assert!(!can_list(&client.only_secrets(), &SERVICES).await);
+    let Process { persistence, client, .. } = Process::start(&api, directory.path());
+    assert!(can_list(&persistence.replaying_secrets(api.client()), &SECRETS).await);
+    assert!(!can_list(&persistence.replaying_secrets(api.client()), &SERVICES).await);
 
     fs::remove_dir_all(directory.path().join("memory")).unwrap();
     assert!(!can_list(&client, &SECRETS).await);
@@ -164,7 +168,7 @@ async fn a_delivered_change_survives_a_kill_and_is_never_undone_by_a_power_cut()
     assert_eq!(replayed(directory.path(), "first boot").await.unwrap(), ["web"]);
     assert_eq!(replayed(directory.path(), "second boot").await, None);
 
-    process.client.collections.maintain();
+    process.persistence.sync();
     assert_eq!(replayed(directory.path(), "second boot").await.unwrap(), ["web"]);
 
     api.delete(ResourceRef::new(&SERVICES, "shop", "web"), &DeleteOptions::default()).await.unwrap();
@@ -208,7 +212,7 @@ async fn a_log_that_could_be_neither_updated_nor_removed_is_not_replayed() {
 
     fs::remove_dir(&file).unwrap();
     fs::write(&file, old).unwrap();
-    process.client.collections.sweep();
+    process.persistence.sweep();
     assert_eq!(replayed(directory.path(), "first boot").await, None);
 }
 
@@ -218,7 +222,7 @@ async fn a_long_log_is_compacted_and_an_abandoned_one_is_removed() {
     let directory = tempfile::tempdir().unwrap();
     let process = Process::start(&api, directory.path());
     let stop = CancellationToken::new();
-    let informer = Informer::new(Arc::new(process.client.clone()), SERVICES.clone(), ListOptions::default());
+    let informer = Informer::new(process.client.clone(), SERVICES.clone(), ListOptions::default());
     let (services, run) = informer.start(stop.clone());
     tokio::spawn(run);
     assert!(services.synced().await);
@@ -230,33 +234,13 @@ async fn a_long_log_is_compacted_and_an_abandoned_one_is_removed() {
     }
     put(&api, &SERVICES, "web");
     has(&services, &["big", "web"]).await;
-    process.client.collections.maintain();
+    process.persistence.sync();
     let file = saved_file(directory.path());
     assert!(fs::metadata(&file).unwrap().len() < 200_000);
     assert_eq!(replayed(directory.path(), "second boot").await.unwrap(), ["big", "web"]);
 
     stop.cancel();
     eventually("the log is removed", || !file.exists()).await.unwrap();
-}
-
-#[test]
-fn an_informer_that_is_behind_undoes_nothing() {
-    let directory = tempfile::tempdir().unwrap();
-    let collections = Collections::new(directory.path().to_owned(), None, "boot");
-    let collection = collections.get_or_create(&Selection::new(&SERVICES, "", "", "")).unwrap();
-    let object = |name: &str, revision: &str| {
-        Arc::new(
-            Object::from_value(&json!({"metadata": {"name": name, "resourceVersion": revision}})).unwrap(),
-        )
-    };
-    let old = [WatchEvent::Added(object("allow", "1"))];
-
-    collection.replace(&old, None);
-    collection.apply(&[WatchEvent::Deleted(object("allow", "2")), WatchEvent::Added(object("deny", "3"))]);
-    collection.replace(&old, Some(1));
-    collection.apply(&old);
-    let objects = collection.objects().unwrap();
-    assert_eq!(Vec::from_iter(objects.iter().map(|object| object.name())), ["deny"]);
 }
 
 #[tokio::test]
@@ -269,9 +253,70 @@ async fn files_that_nothing_watches_are_removed() {
     let process = Process::start(&api, directory.path());
     has(&process.watch(&SERVICES), &["web"]).await;
     assert!(can_list(&process.client, &SECRETS).await);
-    process.client.collections.sweep();
-    process.client.collections.sweep();
+    process.persistence.sweep();
+    process.persistence.sweep();
 
     let count = |name| fs::read_dir(directory.path().join(name)).unwrap().count();
     assert_eq!((count("disk"), count("memory")), (1, 0));
+}
+
+/// Returns the Services that a process would get after a reboot, if it accepts older ones.
+fn last_known(directory: &Path) -> Option<Vec<String>> {
+    let process = Process::start_in(&MemoryApi::new(), directory, "second boot");
+    let objects = process.persistence.last_known(&SERVICES, &ListOptions::default())?;
+    Some(objects.iter().map(|object| object.name().to_owned()).collect())
+}
+
+#[tokio::test]
+async fn older_objects_survive_a_power_cut_and_a_failed_log() {
+    let api = MemoryApi::new();
+    let directory = tempfile::tempdir().unwrap();
+    let process = Process::start(&api, directory.path());
+    let services = process.watch(&SERVICES);
+    assert!(services.synced().await);
+    put(&api, &SERVICES, "web");
+    has(&services, &["web"]).await;
+
+    let file = saved_file(directory.path());
+    let unsealed = fs::read_to_string(&file).unwrap();
+    fs::write(&file, format!(r#"{unsealed}{{"put":{{"meta"#)).unwrap();
+    assert_eq!(replayed(directory.path(), "second boot").await, None);
+    assert_eq!(last_known(directory.path()).unwrap(), ["web"]);
+
+    // A directory refuses the next snapshot, like a full disk.
+    let older = file.with_extension("older");
+    fs::rename(&file, &older).unwrap();
+    fs::create_dir(&file).unwrap();
+    services.relist();
+    put(&api, &SERVICES, "db");
+    has(&services, &["db", "web"]).await;
+    assert_eq!(last_known(directory.path()).unwrap(), ["web"]);
+
+    fs::write(&older, unsealed.lines().next().unwrap()).unwrap();
+    assert_eq!(last_known(directory.path()), None, "an incomplete snapshot is not an empty list");
+}
+
+#[tokio::test]
+async fn imported_and_merely_saved_objects_are_never_replayed() {
+    let api = MemoryApi::new();
+    let directory = tempfile::tempdir().unwrap();
+    let mut process = Process::start(&api, directory.path());
+    let old = Object::from_value(&json!({"metadata": {"name": "old", "namespace": "shop"}})).unwrap();
+    process.persistence.import(&SERVICES, &ListOptions::default(), vec![Arc::new(old)]);
+    assert_eq!(last_known(directory.path()).unwrap(), ["old"]);
+    assert_eq!(replayed(directory.path(), "first boot").await, None);
+
+    process.client = process.persistence.saving(api.client());
+    put(&api, &SECRETS, "key");
+    has(&process.watch(&SECRETS), &["key"]).await;
+    let services = process.watch(&SERVICES);
+    assert!(services.synced().await);
+    put(&api, &SERVICES, "web");
+    has(&services, &["web"]).await;
+
+    process.persistence.sync();
+    assert_eq!(last_known(directory.path()).unwrap(), ["web"]);
+    assert_eq!(replayed(directory.path(), "first boot").await, None);
+    assert_eq!(fs::read_dir(directory.path().join("disk")).unwrap().count(), 1);
+    assert!(!directory.path().join("memory").exists());
 }

@@ -1,0 +1,256 @@
+//! Converts the checkpoints of release 0.4, in which the agent, DNS and the pod network each had their own.
+//!
+//! The old files are removed afterwards. After a rollback, 0.4 thus waits for a master instead of using outdated objects,
+//! and the next upgrade converts what it has written meanwhile. A damaged file is skipped, as 0.4 skips it.
+
+use crate::directories::Layout;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::raw::JsonText;
+use orlop_client::Persistence;
+use orlop_dns::SavedObjects;
+use orlop_node::last_known::{named, pods_of};
+use orlop_record::{Member, Record};
+use orlop_types::resources::{CONFIG_MAPS, NODES, PODS};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+/// `node/checkpoint/UID/pod.json`
+#[derive(Serialize, Deserialize)]
+struct PodFile {
+    object: Value,
+}
+
+/// `node/checkpoint/UID/environment-CONTAINER.json`. Its Service variables are not needed, because the Services
+/// themselves are in [`DnsFile`] and in a worker's logs.
+#[derive(Serialize, Deserialize)]
+struct EnvironmentFile {
+    object: Environment,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Environment {
+    /// `None` for a ConfigMap that did not exist.
+    config_maps: BTreeMap<String, Option<UsedKeys>>,
+}
+
+/// The part of a ConfigMap that a container uses.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct UsedKeys {
+    data: BTreeMap<String, String>,
+}
+
+/// `dns.json`, which may be too large to parse into values.
+#[derive(Deserialize)]
+struct DnsFile {
+    version: u32,
+    #[serde(default)]
+    services: Vec<JsonText<'static>>,
+    #[serde(default)]
+    slices: Vec<JsonText<'static>>,
+    #[serde(default)]
+    settings: Vec<JsonText<'static>>,
+}
+
+/// `network/network.json`
+#[derive(Serialize, Deserialize)]
+struct NetworkFile {
+    #[serde(rename = "podCIDR")]
+    pod_cidr: String,
+}
+
+impl Record for PodFile {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
+}
+
+impl Record for EnvironmentFile {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
+}
+
+impl Record for NetworkFile {
+    const FORMAT: u32 = 1;
+    const MEMBER: Member = Member::Version;
+}
+
+fn pods_directory(layout: &Layout) -> PathBuf {
+    layout.node().join("checkpoint")
+}
+
+/// Converts and removes the files that exist. Blocks.
+pub(super) fn run(layout: &Layout, node: &str, persistence: &Persistence) {
+    let directory = pods_directory(layout);
+    let converted = directory.with_extension("converted");
+    if let Some(pods) = read_pods(layout) {
+        import_config_maps(&directory, &pods, persistence);
+        persistence.import(&PODS, &pods_of(node), pods);
+
+        // If the removal is interrupted, the rest must not be taken for all pods.
+        remove(&directory, |path| fs::rename(path, &converted));
+    }
+    remove(&converted, |path| fs::remove_dir_all(path));
+
+    let dns = layout.dns();
+    if let Some(objects) = read_dns(&dns) {
+        objects.import(persistence);
+    }
+    remove(&dns, |path| fs::remove_file(path));
+
+    let network = layout.network_state().join("network.json");
+    if let Some(NetworkFile { pod_cidr }) = NetworkFile::read_file_or_warn(&network) {
+        let own = json!({"metadata": {"name": node}, "spec": {"podCIDR": pod_cidr}});
+        persistence.import(&NODES, &named("", node), Vec::from_iter(object(&own)));
+    }
+    remove(&network, |path| fs::remove_file(path));
+}
+
+fn remove(path: &Path, remove: impl FnOnce(&Path) -> io::Result<()>) {
+    if let Err(error) = remove(path).and_then(|()| orlop_durable::sync_parent(path))
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot remove a checkpoint of an earlier release");
+    }
+}
+
+fn object(value: &Value) -> Option<Arc<Object>> {
+    Object::from_value(value).ok().map(Arc::new)
+}
+
+/// Returns `None` if there is no checkpoint of pods. Blocks.
+pub(super) fn read_pods(layout: &Layout) -> Option<Vec<Arc<Object>>> {
+    let pods = fs::read_dir(pods_directory(layout)).ok()?.flatten().filter_map(|directory| {
+        let pod = object(&PodFile::read_file_or_warn(&directory.path().join("pod.json"))?.object)?;
+        (directory.file_name() == pod.uid()).then_some(pod)
+    });
+    Some(pods.collect())
+}
+
+/// Imports each ConfigMap with the keys that any container uses.
+fn import_config_maps(directory: &Path, pods: &[Arc<Object>], persistence: &Persistence) {
+    let mut config_maps = BTreeMap::<_, Option<UsedKeys>>::new();
+    for pod in pods {
+        let files = fs::read_dir(directory.join(pod.uid())).into_iter().flatten().flatten();
+        let environments = files
+            .filter(|file| file.file_name().as_encoded_bytes().starts_with(b"environment-"))
+            .filter_map(|file| EnvironmentFile::read_file_or_warn(&file.path()));
+
+        for (name, used) in environments.flat_map(|file| file.object.config_maps) {
+            let merged = config_maps.entry((pod.namespace(), name)).or_default();
+            if let Some(used) = used {
+                merged.get_or_insert_default().data.extend(used.data);
+            }
+        }
+    }
+
+    for ((namespace, name), used) in config_maps {
+        let config_map = used.and_then(|UsedKeys { data }| {
+            object(&json!({"metadata": {"namespace": namespace, "name": name}, "data": data}))
+        });
+        persistence.import(&CONFIG_MAPS, &named(namespace, &name), Vec::from_iter(config_map));
+    }
+}
+
+/// Returns `None` if the file is missing or unusable. The standby of a node of 0.4 reads it during the upgrade. Blocks.
+pub(super) fn read_dns(path: &Path) -> Option<SavedObjects> {
+    let file = match fs::read(path).and_then(|text| Ok(serde_json::from_slice::<DnsFile>(&text)?)) {
+        Ok(file) => Some(file).filter(|file| file.version == 1)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "ignoring the DNS checkpoint");
+            return None;
+        }
+    };
+
+    let objects = |texts: Vec<JsonText<'static>>| {
+        texts
+            .into_iter()
+            .flat_map(|text| Object::from_json(text.0.into_owned().into()))
+            .map(Arc::new)
+            .collect()
+    };
+    Some(SavedObjects {
+        services: objects(file.services),
+        slices: objects(file.slices),
+        settings: objects(file.settings),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{dns_objects, last_known_pods, pod_cidr, reader};
+    use super::*;
+    use std::process::Command;
+
+    const NODE: &str = "worker-1";
+
+    fn write(path: &Path, text: &str) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    #[test]
+    fn the_checkpoints_of_a_worker_of_0_4_are_converted_and_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fixtures/data/b2a961a0.tar.gz");
+        let members =
+            ["worker/node/checkpoint", "worker/node/last-known", "worker/network", "worker/dns.json"];
+        let mut tar = Command::new("tar");
+        tar.args(["--no-same-owner", "-xzf", archive, "-C"]).arg(directory.path()).args(members);
+        assert!(tar.status().unwrap().success());
+        let layout = Layout::former(&directory.path().join("worker"));
+        assert_eq!(last_known_pods(&layout).len(), 1);
+        let old = dns_objects(&layout.dns()).unwrap();
+
+        for _start in 0..2 {
+            run(&layout, NODE, &reader(&layout.last_known()));
+
+            let persistence = reader(&layout.last_known());
+            assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
+            assert_eq!(pod_cidr(&persistence, NODE), "10.244.2.0/24".parse().ok());
+            let new = dns_objects(&layout.last_known()).unwrap();
+            assert_eq!((new.services.len(), new.slices.len()), (old.services.len(), old.slices.len()));
+        }
+        for old in members.into_iter().filter(|path| path.ends_with("checkpoint") || path.ends_with(".json"))
+        {
+            assert!(!directory.path().join(old).exists(), "{old}");
+        }
+        assert!(!layout.network_state().join("network.json").exists());
+    }
+
+    #[test]
+    fn config_maps_are_merged_and_damaged_files_are_skipped() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = Layout::former(directory.path());
+        let pods = pods_directory(&layout);
+        let pod = r#"{"version":1,"object":{"metadata":{"namespace":"shop","name":"web","uid":"a"}}}"#;
+        write(&pods.join("a/pod.json"), pod);
+        for (container, key) in [("c", "x"), ("d", "y")] {
+            let config_maps = json!({"gone": null, "m": {"data": {key: "1"}}});
+            let file = json!({"version": 1, "object": {"services": [["A", "1"]], "configMaps": config_maps}});
+            write(&pods.join(format!("a/environment-{container}.json")), &file.to_string());
+        }
+        let damaged = ["", "{", r#"{"version":2,"object":{}}"#, r#"{"version":1,"object":[]}"#, pod];
+        for (uid, text) in damaged.into_iter().enumerate() {
+            write(&pods.join(format!("{uid}/pod.json")), text);
+        }
+        write(&layout.dns(), r#"{"version":1,"services":{}}"#);
+        write(&layout.network_state().join("network.json"), "");
+
+        let persistence = reader(&layout.last_known());
+        run(&layout, NODE, &persistence);
+
+        let config_map = |name| persistence.last_known(&CONFIG_MAPS, &named("shop", name));
+        assert_eq!(config_map("m").unwrap()[0].to_value()["data"], json!({"x": "1", "y": "1"}));
+        assert!(config_map("gone").unwrap().is_empty());
+        assert!(config_map("unknown").is_none());
+        assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
+        assert!(SavedObjects::load(&persistence).is_none());
+        assert_eq!(pod_cidr(&persistence, NODE), None);
+    }
+}
