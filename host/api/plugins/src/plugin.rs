@@ -1,9 +1,10 @@
 //! Plugin, which is cluster-scoped.
 
 use crate::{ActiveHistory, Finalizer, Namespaces, PluginStatus, StoredSpec, annotations};
+use orlop_apimachinery::{Gvr, Object};
 use orlop_types::meta::v1::ObjectMeta;
 use orlop_types::resources::PLUGINS;
-use orlop_types::{ConditionRef, HasConditions, HasMetadata, kind, nullable};
+use orlop_types::{ConditionRef, HasConditions, HasMetadata, Kind, nullable};
 use serde::{Deserialize, Deserializer};
 
 /// A plugin, without its module, which can have megabytes.
@@ -21,7 +22,24 @@ pub struct Plugin {
     pub status: PluginStatus,
 }
 
-kind!(Plugin, PLUGINS, metadata);
+impl Kind for Plugin {
+    const RESOURCE: &'static Gvr = &PLUGINS;
+
+    #[inline(never)]
+    fn from_json(json: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(json).or_else(|error| {
+            // Another API server can store a `spec.config` that is too deep for the parser. `to_value` cuts it short.
+            let object = Object::from_json(json.to_vec().into()).map_err(|_| error)?;
+            serde_json::from_slice(object.to_value().to_string().as_bytes())
+        })
+    }
+}
+
+impl HasMetadata for Plugin {
+    fn metadata(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+}
 
 impl Plugin {
     /// Whether the status describes the current spec.

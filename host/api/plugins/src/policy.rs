@@ -1,7 +1,8 @@
 //! PluginPolicy and SchedulerProfile, which are cluster-scoped.
 
-use crate::unchecked::entries;
+use crate::unchecked::{entries, status_of};
 use crate::{Condition, ConditionType};
+use orlop_apimachinery::Object;
 use orlop_types::meta::v1::ObjectMeta;
 use orlop_types::resources::{PLUGIN_POLICIES, SCHEDULER_PROFILES};
 use orlop_types::{ConditionRef, HasConditions, kind, nullable, string_enum};
@@ -45,7 +46,7 @@ pub struct PolicyStatus {
     /// The generation that the status describes, or 0.
     pub observed_generation: i64,
     /// `Accepted` is first. A master that differs from it adds the condition `<master>/Accepted`.
-    #[serde(deserialize_with = "nullable")]
+    #[serde(deserialize_with = "entries")]
     pub conditions: Vec<Condition>,
     /// The last spec that was accepted.
     pub accepted: Option<Value>,
@@ -55,6 +56,14 @@ pub struct PolicyStatus {
 }
 
 impl PolicyStatus {
+    /// Reads only the status of an object of either kind.
+    ///
+    /// # Errors
+    /// If a field has the wrong type.
+    pub fn of(object: &Object) -> Result<Self, serde_json::Error> {
+        status_of(object)
+    }
+
     /// Returns the condition of this type.
     #[must_use]
     pub fn find(&self, type_: &ConditionType) -> Option<&Condition> {

@@ -6,13 +6,13 @@ pub(crate) mod history;
 pub(crate) mod masters;
 pub(crate) mod rollout;
 
-use crate::unchecked::{entries, section};
+use crate::unchecked::{entries, section, status_of};
 use crate::{
     ActiveHistory, AuditStatus, CanaryStatus, Condition, ConditionType, Finalizer, MasterReport, ShadowStatus,
 };
 use orlop_apimachinery::Object;
 use orlop_types::resources::PLUGINS;
-use orlop_types::{ConditionRef, Decode, DecodeError, HasConditions, kind, nullable, string_enum};
+use orlop_types::{ConditionRef, DecodeError, HasConditions, nullable, string_enum};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
@@ -78,7 +78,7 @@ pub struct PluginStatus {
     #[serde(deserialize_with = "entries", skip_serializing)]
     pub masters: Vec<MasterReport>,
     /// `Ready` is first.
-    #[serde(deserialize_with = "nullable")]
+    #[serde(deserialize_with = "entries")]
     pub conditions: Vec<Condition>,
     /// The controller name of a custom plugin. The status keeps it while the active revision is not loaded.
     #[serde(deserialize_with = "section", skip_serializing_if = "Option::is_none")]
@@ -91,22 +91,13 @@ pub struct PluginStatus {
     pub shared_lists: Option<Value>,
 }
 
-/// A Plugin without its metadata and spec.
-#[derive(Deserialize)]
-struct StatusOnly {
-    #[serde(default, deserialize_with = "nullable")]
-    status: PluginStatus,
-}
-
-kind!(StatusOnly, PLUGINS);
-
 impl PluginStatus {
     /// Reads only the status of a Plugin.
     ///
     /// # Errors
     /// If a field has the wrong type.
     pub fn of(plugin: &Object) -> Result<Self, DecodeError> {
-        StatusOnly::decode(plugin).map(|plugin| plugin.status)
+        status_of(plugin).map_err(|source| DecodeError::new(&PLUGINS, plugin, source))
     }
 
     /// Whether it reports this state.

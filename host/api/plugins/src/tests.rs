@@ -58,3 +58,13 @@ fn the_leaders_patch_removes_only_its_own_fields() {
         assert_eq!(patch.get(kept), None, "{kept}");
     }
 }
+
+#[test]
+fn a_very_deep_configuration_leaves_the_plugin_readable() {
+    let config = format!("{}{}", "[".repeat(200), "]".repeat(200));
+    let text = format!(
+        r#"{{"metadata":{{"name":"p"}},"spec":{{"config":{config}}},"status":{{"state":"Refused"}}}}"#
+    );
+    let plugin = <Plugin as orlop_types::Kind>::from_json(text.as_bytes()).unwrap();
+    assert!(plugin.status.is(&PluginState::Refused));
+}

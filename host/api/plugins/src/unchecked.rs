@@ -1,5 +1,6 @@
 //! Reads the fields whose content the API server does not check.
 
+use orlop_apimachinery::Object;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -43,4 +44,10 @@ pub(crate) fn section<'de, D: Deserializer<'de>, T: DeserializeOwned>(
 pub(crate) fn entries<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Vec<T>, D::Error> {
     let list = Value::deserialize(from)?;
     Ok(list.as_array().into_iter().flatten().filter_map(|entry| T::deserialize(entry).ok()).collect())
+}
+
+/// Reads the status of an object without copying its spec.
+pub(crate) fn status_of<T: DeserializeOwned + Default>(object: &Object) -> Result<T, serde_json::Error> {
+    let Some(text) = object.part("status") else { return Ok(T::default()) };
+    serde_json::from_slice::<Option<T>>(&text).map(Option::unwrap_or_default)
 }

@@ -3,25 +3,24 @@
 mod authorities;
 
 use crate::installation::{Endpoint, Installation, NAME};
+use crate::secret;
 use crate::webhook::notify_changes;
 use authorities::Authorities;
 use jiff::Timestamp;
-use orlop_apimachinery::{ErrorChain, Gvr, Reason};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_apimachinery::{ErrorChain, Reason};
+use orlop_client::{ApiClient, ApiError};
 use orlop_pki::{Pair, PkiError, Serving};
+use orlop_types::resources::SECRETS;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 /// The name of the Secret with the CA.
 pub const SECRET: &str = "orlop-attach-ca";
-
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 const RESYNC: Duration = Duration::from_secs(30);
 /// The minimum time between two checks, in case another program keeps overwriting the Secret.
@@ -92,9 +91,9 @@ impl Certificate {
 /// # Errors
 /// Fails if the Secret cannot be read or is invalid.
 pub async fn ca_bundle(client: &dyn ApiClient, namespace: &str) -> Result<String, CertificateError> {
-    let secret =
-        client.get(ResourceRef::new(&SECRETS, namespace, SECRET)).await.map_err(CertificateError::Api)?;
-    let authorities = Authorities::from_data(&secret.value_at("data")).ok_or(CertificateError::Invalid)?;
+    let data = secret::api(client, namespace).get(SECRET).await.and_then(|stored| secret::data(&stored));
+    let authorities =
+        Authorities::from_data(&data.map_err(CertificateError::Api)?).ok_or(CertificateError::Invalid)?;
     Ok(authorities.bundle(Timestamp::now()))
 }
 
@@ -150,35 +149,21 @@ async fn load_or_renew(
     namespace: &str,
     in_use: Option<&Pair>,
 ) -> Result<Authorities, CertificateError> {
-    let at = ResourceRef::new(&SECRETS, namespace, SECRET);
+    let secrets = secret::api(client, namespace);
     loop {
-        let secret = match client.get(at).await {
-            Ok(secret) => Some(secret.to_value()),
-            Err(error) if error.is_not_found() => None,
-            Err(error) => return Err(CertificateError::Api(error)),
-        };
+        let existing = secrets.get_opt(SECRET).await.map_err(CertificateError::Api)?;
+        let data = existing.as_deref().map(secret::data).transpose().map_err(CertificateError::Api)?;
 
         let now = Timestamp::now();
-        let stored = match secret.as_ref().and_then(|secret| Authorities::from_data(&secret["data"])) {
+        let stored = match data.as_ref().and_then(Authorities::from_data) {
             Some(stored) if !stored.is_due(now) => return Ok(stored),
             stored => stored,
         };
         let previous = in_use.or(stored.as_ref().map(|stored| stored.signer(now)));
         let renewed = Authorities::new(previous.cloned(), now).map_err(CertificateError::Issue)?;
 
-        let options = WriteOptions { field_manager: NAME.to_owned(), ..WriteOptions::default() };
-        let written = if let Some(mut secret) = secret {
-            secret["data"] = renewed.to_data();
-            client.update(at, secret.to_string().into(), &options).await
-        } else {
-            let secret = json!({
-                "apiVersion": "v1", "kind": "Secret", "metadata": { "name": SECRET }, "data": renewed.to_data(),
-            });
-            client.create(ResourceRef { name: "", ..at }, secret.to_string().into(), &options).await
-        };
-
-        match written {
-            Ok(_) => {
+        match secret::write(secrets, SECRET, existing.as_deref(), &renewed.to_data()).await {
+            Ok(()) => {
                 tracing::info!(namespace, name = SECRET, "created a new webhook CA");
                 return Ok(renewed);
             }

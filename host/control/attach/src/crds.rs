@@ -2,9 +2,9 @@
 
 mod definition;
 
-use crate::installation::{ANNOTATION, CRDS, Installation, NAME};
-use orlop_apimachinery::json::list;
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use crate::installation::{ANNOTATION, Installation, NAME};
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::definition::Definition;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,7 +24,6 @@ pub const NAMES: [&str; 5] = [
 ];
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Why a CRD is not served.
 #[derive(Debug, thiserror::Error)]
@@ -51,15 +50,15 @@ pub enum InstallError {
 /// # Errors
 /// See [`InstallError`].
 pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Result<(), InstallError> {
-    let options = WriteOptions { field_manager: NAME.to_owned(), force: true, dry_run: false, strict: false };
+    let crds = Api::<Definition>::all(client).with_field_manager(NAME);
     for name in NAMES {
         let mut crd = definition(name).ok_or(InstallError::NoSchema(name))?;
         if name == PLUGINS {
-            crd["metadata"]["annotations"] = json!({ ANNOTATION: json!(installation).to_string() });
+            let annotations = json!({ ANNOTATION: json!(installation).to_string() });
+            json_patch::merge(&mut crd, &json!({ "metadata": { "annotations": annotations } }));
         }
 
-        let at = ResourceRef::new(&CRDS, "", name);
-        let applied = client.patch(at, PatchType::Apply, crd.to_string().into(), &options).await;
+        let applied = crds.apply(name, &crd).await;
         if applied.map_err(|error| InstallError::Api(name, error))?.is_being_deleted() {
             return Err(InstallError::Terminating(name));
         }
@@ -67,17 +66,11 @@ pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Res
 
     let deadline = Instant::now() + TIMEOUT;
     for name in NAMES {
-        while !is_established(client, name).await.map_err(|error| InstallError::Api(name, error))? {
-            if Instant::now() > deadline {
-                return Err(InstallError::NotEstablished(name));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let established = crds.wait_until(name, remaining, |crd| crd?.is_established().then_some(())).await;
+        established
+            .map_err(|error| InstallError::Api(name, error))?
+            .ok_or(InstallError::NotEstablished(name))?;
     }
     Ok(())
-}
-
-async fn is_established(client: &dyn ApiClient, name: &str) -> Result<bool, ApiError> {
-    let status = client.get(ResourceRef::new(&CRDS, "", name)).await?.value_at("status");
-    Ok(list(&status["conditions"]).iter().any(|it| it["type"] == "Established" && it["status"] == "True"))
 }

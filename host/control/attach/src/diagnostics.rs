@@ -22,8 +22,8 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use orlop_apimachinery::{Reason, Status};
 use orlop_client::plugin_streams::PluginStreams;
-use orlop_client::{ApiClient, ApiError, ResourceRef};
-use orlop_plugin_set::object::PLUGINS;
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_plugin_api::Plugin;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -183,7 +183,7 @@ impl Diagnostics {
     }
 
     async fn require_plugin(&self, name: &str) -> Result<(), Status> {
-        match self.client.get(ResourceRef::new(&PLUGINS, "", name)).await {
+        match Api::<Plugin>::all(&*self.client).undecoded().get(name).await {
             Ok(_) => Ok(()),
             Err(ApiError::Status(status)) if status.is(Reason::NotFound) || status.is(Reason::BadRequest) => {
                 Err(status)

@@ -15,10 +15,13 @@ use crate::identity::{grants_group, is_terminating};
 use crate::permissions::{self, Rule};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
-use orlop_apimachinery::{ErrorChain, Gvr, UserInfo};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_apimachinery::{ErrorChain, UserInfo};
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_plugin_api::Plugin;
 use orlop_plugin_manager::{PrerequisiteError, Prerequisites, Revision};
-use orlop_plugin_set::object::{PLUGINS, PluginSpec};
+use orlop_plugin_set::object::PluginSpec;
+use orlop_types::authorization::v1::{SelfSubjectAccessReview, SubjectAccessReview};
+use orlop_types::prelude::*;
 use parking_lot::Mutex;
 use roles::SECRETS_NAMESPACE;
 use rules::{Action, MAX_ACTIONS, Rules};
@@ -139,7 +142,7 @@ impl Grants {
         }
 
         // An earlier revision must not bring back a namespace or an endpoint that was removed.
-        let plugin = client.get(ResourceRef::new(&PLUGINS, "", revision.object)).await?;
+        let plugin = Api::<Plugin>::all(client).undecoded().get(revision.object).await?;
         let is_current = plugin.uid() == revision.uid && !plugin.is_being_deleted();
         let Some(current) = PluginSpec::of(&plugin).ok().filter(|_| is_current) else { return Ok(Ok(())) };
 
@@ -235,22 +238,24 @@ impl Grants {
         action: &Action,
         namespace: &str,
     ) -> Result<bool, ApiError> {
-        let (kind, mut spec) = match user {
-            Some(user) => ("SubjectAccessReview", json!({ "user": user.name, "groups": user.groups })),
-            None => ("SelfSubjectAccessReview", json!({})),
-        };
         let (resource, subresource) = action.resource.split_once('/').unwrap_or((&action.resource, ""));
-        spec["resourceAttributes"] = json!({
+        let attributes = json!({
             "verb": action.verb, "group": action.group, "resource": resource, "subresource": subresource,
             "name": action.name, "namespace": namespace,
         });
+        let review =
+            |kind, spec| json!({ "apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec });
 
-        let reviews = Gvr::from_api_version("authorization.k8s.io/v1", &format!("{}s", kind.to_lowercase()));
-        let body = json!({ "apiVersion": reviews.api_version(), "kind": kind, "spec": spec }).to_string();
-        let review = self
-            .client
-            .create(ResourceRef::new(&reviews, "", ""), body.into(), &WriteOptions::default())
-            .await?;
-        Ok(review.value_at("status.allowed") == true)
+        let Some(user) = user else {
+            let review = review("SelfSubjectAccessReview", json!({ "resourceAttributes": attributes }));
+            return Ok(Api::<SelfSubjectAccessReview>::all(&*self.client)
+                .review(&review)
+                .await?
+                .status()
+                .allowed);
+        };
+        let spec = json!({ "user": user.name, "groups": user.groups, "resourceAttributes": attributes });
+        let review = review("SubjectAccessReview", spec);
+        Ok(Api::<SubjectAccessReview>::all(&*self.client).review(&review).await?.status().allowed)
     }
 }

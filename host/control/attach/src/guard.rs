@@ -12,22 +12,25 @@ mod bindings;
 mod plugins;
 mod policy;
 
-pub(crate) use policy::is_in;
-pub use policy::{BINDINGS, InstallError, POLICIES, install, maintain, restrict_to_administrators, webhook};
+pub use policy::{InstallError, install, maintain, restrict_to_administrators};
+pub(crate) use policy::{is_in, webhook};
 
 use crate::Installation;
 use author::ReviewedAuthor;
-use orlop_apimachinery::Status;
-use orlop_apimachinery::json::list;
 use orlop_apimachinery::user::GROUP_PLUGINS;
+use orlop_apimachinery::{Object, ObjectMeta, Status};
 use orlop_client::admission::AdmissionRequest;
 use orlop_client::authorization::Attributes;
 use orlop_client::{ApiClient, ResourceRef};
-use orlop_plugin_set::chunks::CHUNKS;
 use orlop_registry::Context;
 use orlop_rest::builtin::plugin_chunks::ChunkQuota;
 use orlop_rest::builtin::plugin_grants::Author;
+use orlop_types::meta::v1::ListMeta;
+use orlop_types::nullable;
+use orlop_types::resources::PLUGIN_CHUNKS;
 use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -94,7 +97,7 @@ impl Guard {
         let old = old.as_ref();
 
         // The garbage collector deletes an object whose owner does not exist.
-        if adds_item(new, old, "/metadata/ownerReferences") && !may_delete(&author, &request.name).await? {
+        if adds_owner(new, request.old_object.as_deref())? && !may_delete(&author, &request.name).await? {
             return Err(
                 author.forbidden("adding an owner reference needs the permission to delete the object")
             );
@@ -120,7 +123,7 @@ impl Guard {
         old: Option<&Value>,
     ) -> Result<(), Status> {
         let request = author.request;
-        let row = orlop_registry::find(GROUP, &CHUNKS.version, &CHUNKS.resource);
+        let row = orlop_registry::find(GROUP, &PLUGIN_CHUNKS.version, &PLUGIN_CHUNKS.resource);
         let row = row.ok_or_else(|| Status::internal("this binary has no type PluginChunk"))?;
         let errors = row
             .strategy
@@ -138,17 +141,26 @@ impl Guard {
 
         let unshared = ChunkQuota::default();
         let quota = if request.dry_run { &unshared } else { &self.chunks };
-        quota.check(&CHUNKS, new, old, stored)
+        quota.check(&PLUGIN_CHUNKS, new, old, stored)
     }
 
     async fn count_chunks(&self) -> Result<usize, Status> {
-        let page = self.client.query(ResourceRef::new(&CHUNKS, "", ""), &[("limit", "1")]).await;
-        let page: Value = serde_json::from_slice(&page.map_err(unchecked)?).map_err(unchecked)?;
+        let page = self.client.query(ResourceRef::new(&PLUGIN_CHUNKS, "", ""), &[("limit", "1")]).await;
+        let page: Page = serde_json::from_slice(&page.map_err(unchecked)?).map_err(unchecked)?;
 
         // The last page has no count.
-        let remaining = page["metadata"]["remainingItemCount"].as_u64().unwrap_or(0);
-        Ok(list(&page["items"]).len() + usize::try_from(remaining).map_err(unchecked)?)
+        let remaining = page.metadata.remaining_item_count.unwrap_or(0);
+        Ok(page.items.len() + usize::try_from(remaining).map_err(unchecked)?)
     }
+}
+
+/// A page of a list, without the content of its items.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Page {
+    metadata: ListMeta,
+    #[serde(deserialize_with = "nullable")]
+    items: Vec<IgnoredAny>,
 }
 
 /// An empty `name` stands for all objects of the request's resource.
@@ -157,10 +169,11 @@ async fn may_delete(author: &ReviewedAuthor<'_>, name: &str) -> Result<bool, Sta
     author.may(&Attributes { verb: "delete", group: GROUP, resource, name, ..Attributes::default() }).await
 }
 
-/// Whether the list at `pointer` gets a new or changed item.
-fn adds_item(new: &Value, old: Option<&Value>, pointer: &str) -> bool {
-    let before = old.and_then(|old| old.pointer(pointer)).map(list).unwrap_or_default();
-    new.pointer(pointer).is_some_and(|items| list(items).iter().any(|item| !before.contains(item)))
+/// Whether the object gets a new or changed owner reference.
+fn adds_owner(new: &Value, old: Option<&Object>) -> Result<bool, Status> {
+    let before = old.map_or(&[][..], |old| &old.meta().owner_references);
+    let after = ObjectMeta::from_value(new).map_err(unchecked)?.owner_references;
+    Ok(after.iter().any(|owner| !before.contains(owner)))
 }
 
 fn unchecked(error: impl std::fmt::Display) -> Status {

@@ -6,22 +6,22 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
-use orlop_apimachinery::json::text;
 use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX};
 use orlop_apimachinery::{Gvr, Object, Status, UserInfo};
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
 use orlop_client::https::HttpsClient;
 use orlop_client::{
-    ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
+    Api, ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchOptions, WatchStream, WriteOptions,
 };
 use orlop_plugin_set::access::is_authorization_denial;
+use orlop_types::core::v1::Namespace;
+use orlop_types::rbac::v1::RoleRef;
+use serde::Deserialize;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
-
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// Returns the group that holds a plugin's `spec.grants`.
 #[must_use]
@@ -37,7 +37,7 @@ pub(crate) fn finalizers_group(plugin: &str) -> String {
 
 /// Whether a namespace is known to be terminating.
 pub(crate) async fn is_terminating(client: &dyn ApiClient, namespace: &str) -> bool {
-    client.get(ResourceRef::new(&NAMESPACES, "", namespace)).await.is_ok_and(|it| it.is_being_deleted())
+    Api::<Namespace>::all(client).undecoded().get(namespace).await.is_ok_and(|it| it.is_being_deleted())
 }
 
 /// Creates clients that share the host's connection.
@@ -95,20 +95,20 @@ impl PluginClient {
         body: &[u8],
     ) -> Result<HttpsClient, Status> {
         let role = self.role_ref(at, body).await;
-        self.with_group(self.is_granted(verbs, at, &role).await.then_some(&self.group))
+        self.with_group(self.is_granted(verbs, at, role.as_ref()).await.then_some(&self.group))
     }
 
-    /// Returns the `roleRef` of the binding that a request writes, or null. It is immutable, so a patch cannot misstate it.
-    async fn role_ref(&self, at: ResourceRef<'_>, body: &[u8]) -> Value {
+    /// Returns the `roleRef` of the binding that a request writes. It is immutable, so a patch cannot misstate it.
+    async fn role_ref(&self, at: ResourceRef<'_>, body: &[u8]) -> Option<RoleRef> {
         if body.is_empty() || at.gvr.group != RBAC || !at.gvr.resource.ends_with("rolebindings") {
-            return Value::Null;
+            return None;
         }
 
-        let stated = serde_json::from_slice::<Value>(body).unwrap_or_default()["roleRef"].clone();
-        if !stated.is_null() || at.name.is_empty() {
+        let stated = stated_role(body);
+        if stated.is_some() || at.name.is_empty() {
             return stated;
         }
-        self.identities.host.get(at).await.map(|binding| binding.value_at("roleRef")).unwrap_or_default()
+        stated_role(&self.identities.host.get(at).await.ok()?.bytes())
     }
 
     fn with_group(&self, group: Option<&str>) -> Result<HttpsClient, Status> {
@@ -130,11 +130,11 @@ impl PluginClient {
     async fn has_lost_binding(&self, error: &ApiError, verbs: &[&str], at: ResourceRef<'_>) -> bool {
         is_authorization_denial(error)
             && !at.namespace.is_empty()
-            && self.is_granted(verbs, at, &Value::Null).await
+            && self.is_granted(verbs, at, None).await
             && is_terminating(&self.identities.host, at.namespace).await
     }
 
-    async fn is_granted(&self, verbs: &[&str], at: ResourceRef<'_>, role: &Value) -> bool {
+    async fn is_granted(&self, verbs: &[&str], at: ResourceRef<'_>, role: Option<&RoleRef>) -> bool {
         let Some(authorizer) = self.identities.authorizer.get() else { return false };
         for verb in verbs {
             let request = Attributes {
@@ -157,13 +157,29 @@ impl PluginClient {
     }
 }
 
+/// Returns the `roleRef` of a binding. Without one, a write needs the grant to bind every ClusterRole.
+fn stated_role(binding: &[u8]) -> Option<RoleRef> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Binding {
+        role_ref: Option<RoleRef>,
+    }
+
+    // serde also accepts a list for a struct, so a JSON patch could otherwise state any role.
+    let binding = serde_json::from_slice(binding).ok().filter(Value::is_object)?;
+    Binding::deserialize(binding).ok()?.role_ref
+}
+
 /// Returns what else must be granted for a write that passes permissions on. The API server would let it pass on all
 /// those of the group, including those of earlier revisions.
-fn escalation<'a>(request: Attributes<'a>, role: &'a Value) -> Option<Attributes<'a>> {
+fn escalation<'a>(request: Attributes<'a>, role: Option<&'a RoleRef>) -> Option<Attributes<'a>> {
+    let role_name = role.map_or("", |role| &role.name);
     let (verb, resource, name) = match (request.group, request.resource) {
         _ if !matches!(request.verb, "create" | "update" | "patch") => return None,
-        (RBAC, "rolebindings") if role["kind"] == "Role" => ("bind", "roles", text(&role["name"])),
-        (RBAC, "rolebindings" | "clusterrolebindings") => ("bind", "clusterroles", text(&role["name"])),
+        (RBAC, "rolebindings") if role.is_some_and(|role| role.kind == "Role") => {
+            ("bind", "roles", role_name)
+        }
+        (RBAC, "rolebindings" | "clusterrolebindings") => ("bind", "clusterroles", role_name),
         (RBAC, resource) => ("escalate", resource, request.name),
         ("orlop.dev", "plugins" | "pluginrevisions") => ("escalate", "plugins", request.name),
         _ => return None,
@@ -253,14 +269,19 @@ mod tests {
     #[test]
     fn passing_permissions_on_needs_its_own_grant() {
         let needs = |verb, group, resource| {
-            escalation(Attributes { verb, group, resource, ..Attributes::default() }, &Value::Null)
-                .map(|it| it.verb)
+            escalation(Attributes { verb, group, resource, ..Attributes::default() }, None).map(|it| it.verb)
         };
 
         assert_eq!(needs("create", "rbac.authorization.k8s.io", "rolebindings"), Some("bind"));
         assert_eq!(needs("patch", "rbac.authorization.k8s.io", "roles"), Some("escalate"));
         assert_eq!(needs("delete", "rbac.authorization.k8s.io", "roles"), None);
         assert_eq!(needs("create", "", "secrets"), None);
+    }
+
+    #[test]
+    fn a_json_patch_states_no_role() {
+        assert_eq!(stated_role(br#"[{"op": "test", "kind": "Role", "name": "view"}]"#), None);
+        assert_eq!(stated_role(br#"{"roleRef": {"kind": "Role", "name": "view"}}"#).unwrap().name, "view");
     }
 
     #[test]
@@ -272,12 +293,12 @@ mod tests {
             name: "view",
             ..Attributes::default()
         };
-        let role = serde_json::json!({"kind": "ClusterRole", "name": "admin"});
+        let role = RoleRef { kind: "ClusterRole".into(), name: "admin".into(), ..RoleRef::default() };
 
         assert_eq!(
-            escalation(request, &role).map(|it| (it.resource, it.name)),
+            escalation(request, Some(&role)).map(|it| (it.resource, it.name)),
             Some(("clusterroles", "admin"))
         );
-        assert_eq!(escalation(request, &Value::Null).map(|it| it.name), Some(""));
+        assert_eq!(escalation(request, None).map(|it| it.name), Some(""));
     }
 }

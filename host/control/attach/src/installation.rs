@@ -1,7 +1,7 @@
 //! The settings that all replicas share, and how commands find them.
 
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::definition::Definition;
 use serde::{Deserialize, Serialize};
 
 /// The name of the webhook configurations, the admission policy and its binding. A cluster has one installation.
@@ -12,8 +12,6 @@ pub const DEFAULT_NAMESPACE: &str = "orlop-system";
 pub const SCHEDULER_NAME: &str = "orlop";
 /// The annotation of the CRD of Plugins that holds the [`Installation`] as JSON.
 pub const ANNOTATION: &str = "orlop.dev/attach";
-
-pub(crate) static CRDS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
 /// An installation of `orlop attach run`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,11 +59,8 @@ impl Installation {
     /// # Errors
     /// See [`DiscoverError`].
     pub async fn discover(client: &dyn ApiClient) -> Result<Option<Self>, DiscoverError> {
-        let crd = match client.get(ResourceRef::new(&CRDS, "", "plugins.orlop.dev")).await {
-            Ok(crd) => crd,
-            Err(error) if error.is_not_found() => return Ok(None),
-            Err(error) => return Err(DiscoverError::Api(error)),
-        };
+        let crd = Api::<Definition>::all(client).undecoded().get_opt("plugins.orlop.dev").await;
+        let Some(crd) = crd.map_err(DiscoverError::Api)? else { return Ok(None) };
 
         let parsed = crd.annotation(ANNOTATION).map(|text| serde_json::from_str(&text));
         parsed.transpose().map_err(DiscoverError::Invalid)

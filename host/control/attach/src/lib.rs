@@ -10,7 +10,8 @@
 //! | the routes for logs, recordings and decisions | [`diagnostics`] |
 //! | the API server's probes and metrics | [`health`] |
 //!
-//! [`preflight`] first checks the cluster and the [`permissions`].
+//! [`preflight`] first checks the cluster and the [`permissions`]. The replicas keep no state of their own: they share
+//! their CA and tokens in Secrets, and the leader writes the webhook configurations. [`uninstall`] removes all of it.
 #![forbid(unsafe_code)]
 
 pub mod certificate;
@@ -23,9 +24,19 @@ pub mod identity;
 pub mod installation;
 pub mod permissions;
 pub mod preflight;
+mod rbac;
 pub mod replicas;
+mod secret;
 pub mod server;
 pub mod uninstall;
 pub mod webhook;
 
 pub use installation::{Endpoint, Features, Installation};
+
+/// Leaves out the fields of a JSON object that are not set.
+fn without_nulls(mut object: serde_json::Value) -> serde_json::Value {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    object
+}

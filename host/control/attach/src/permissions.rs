@@ -7,12 +7,12 @@ pub use rbac::{diagnostics_roles, rbac_objects};
 pub use steps::{manage_grants, observe, run};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::authorization::v1::SelfSubjectAccessReview;
+use orlop_types::prelude::*;
+use orlop_types::rbac::v1::PolicyRule;
 use serde_json::{Value, json};
 use std::fmt;
-
-static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "selfsubjectaccessreviews");
 
 const CONCURRENT_REVIEWS: usize = 8;
 
@@ -62,18 +62,23 @@ impl Rule {
     /// Returns the entry for the `rules` of a role.
     #[must_use]
     pub fn to_rbac(&self) -> Value {
-        let mut rule =
-            json!({ "apiGroups": [self.group], "resources": [self.resource], "verbs": self.verbs });
-        if !self.names.is_empty() {
-            rule["resourceNames"] = json!(self.names);
-        }
-        rule
+        json!(PolicyRule {
+            api_groups: Some(vec![self.group.to_string()]),
+            resources: Some(vec![self.resource.to_string()]),
+            verbs: self.verbs.iter().map(ToString::to_string).collect(),
+            resource_names: (!self.names.is_empty()).then(|| self
+                .names
+                .iter()
+                .map(ToString::to_string)
+                .collect()),
+            non_resource_urls: None,
+        })
     }
 
     async fn is_allowed(&self, client: &dyn ApiClient, verb: &str, name: &str) -> Result<bool, ApiError> {
         let (resource, subresource) = self.resource.split_once('/').unwrap_or((&self.resource, ""));
         let review = json!({
-            "apiVersion": REVIEWS.api_version(),
+            "apiVersion": "authorization.k8s.io/v1",
             "kind": "SelfSubjectAccessReview",
             "spec": { "resourceAttributes": {
                 "group": self.group, "resource": resource, "subresource": subresource,
@@ -81,9 +86,7 @@ impl Rule {
             } },
         });
 
-        let at = ResourceRef::new(&REVIEWS, "", "");
-        let response = client.create(at, review.to_string().into(), &WriteOptions::default()).await?;
-        Ok(response.value_at("status")["allowed"] == true)
+        Ok(Api::<SelfSubjectAccessReview>::all(client).review(&review).await?.status().allowed)
     }
 
     /// Returns the denied verbs. Names for which they are the same share a rule.

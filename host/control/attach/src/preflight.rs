@@ -4,12 +4,12 @@ use crate::installation::{ANNOTATION, DiscoverError, Installation};
 use crate::permissions::{self, PermissionError, Rule};
 use crate::replicas;
 use http::Method;
-use orlop_apimachinery::{Gvr, Reason};
-use orlop_client::{ApiClient, ApiError, HttpsClient, ResourceRef, WriteOptions};
-use serde_json::{Value, json};
-
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-static REVIEWS: Gvr = Gvr::new("authentication.k8s.io", "v1", "selfsubjectreviews");
+use orlop_apimachinery::Reason;
+use orlop_client::{Api, ApiClient, ApiError, HttpsClient};
+use orlop_types::authentication::v1::SelfSubjectReview;
+use orlop_types::core::v1::Namespace;
+use serde::Deserialize;
+use serde_json::json;
 
 /// The first minor version in which CRDs have selectable fields by default.
 const MIN_MINOR: u32 = 31;
@@ -57,18 +57,21 @@ pub async fn identify(client: &HttpsClient) -> Result<String, PreflightError> {
         .raw(Method::GET, "/version", bytes::Bytes::new())
         .await
         .map_err(failed("read the cluster's version"))?;
-    let version = serde_json::from_slice::<Value>(&body).ok();
-    let version = version.as_ref().and_then(|version| version["gitVersion"].as_str());
-    check_version(version.ok_or(PreflightError::Unreported("its version"))?)?;
+    let version =
+        serde_json::from_slice::<Version>(&body).map_err(|_| PreflightError::Unreported("its version"))?;
+    check_version(&version.git_version)?;
 
-    let review = json!({ "apiVersion": REVIEWS.api_version(), "kind": "SelfSubjectReview" }).to_string();
-    let review =
-        client.create(ResourceRef::new(&REVIEWS, "", ""), review.into(), &WriteOptions::default()).await;
-    let status = review.map_err(failed("create a SelfSubjectReview"))?.value_at("status");
-    status["userInfo"]["username"]
-        .as_str()
-        .map(str::to_owned)
-        .ok_or(PreflightError::Unreported("the user's name"))
+    let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
+    let review = Api::<SelfSubjectReview>::all(client).review(&review).await;
+    let status = review.map_err(failed("create a SelfSubjectReview"))?.status;
+    status.and_then(|status| status.user_info?.username).ok_or(PreflightError::Unreported("the user's name"))
+}
+
+/// The response of `/version`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Version {
+    git_version: String,
 }
 
 fn check_version(version: &str) -> Result<(), PreflightError> {
@@ -93,8 +96,8 @@ pub async fn prepare(
     installation: &Installation,
     is_pod: bool,
 ) -> Result<(), PreflightError> {
-    let at = ResourceRef::new(&NAMESPACES, "", &installation.namespace);
-    let is_missing = match client.get(at).await {
+    let namespaces = Api::<Namespace>::all(client).undecoded();
+    let is_missing = match namespaces.get(&installation.namespace).await {
         Err(error) if error.is_not_found() => true,
         Err(error) if !error.is(Reason::Forbidden) => return Err(failed("read the namespace")(error)),
         _ => false,
@@ -105,9 +108,10 @@ pub async fn prepare(
     permissions::require(client, &rules).await?;
     check_existing(client, installation, is_pod).await?;
 
-    let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": at.name } });
+    let namespace =
+        json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": installation.namespace } });
     if is_missing
-        && let Err(error) = client.create(at, namespace.to_string().into(), &WriteOptions::default()).await
+        && let Err(error) = namespaces.create(&namespace).await
         && !error.is(Reason::AlreadyExists)
     {
         return Err(failed("create the namespace")(error));

@@ -3,10 +3,13 @@
 use jiff::{SignedDuration, Timestamp};
 use orlop_apimachinery::Object;
 use orlop_client::lease::apiserver::{ADDRESS, NODE_NAME};
-use orlop_client::lease::{LEASES, micro_time};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::lease::micro_time;
+use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, DynamicApi, ListOptions};
 use orlop_plugin::Digest;
-use orlop_plugin_set::object::{BUILTIN_LABEL, PLUGINS, is_unmodified_builtin};
+use orlop_plugin_api::{Plugin, labels};
+use orlop_plugin_set::object::is_unmodified_builtin;
+use orlop_types::coordination::v1::Lease;
+use orlop_types::prelude::*;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::HashMap;
@@ -50,16 +53,15 @@ pub struct Replica {
 /// # Errors
 /// Fails if the Leases cannot be listed.
 pub async fn list(client: &dyn ApiClient, namespace: &str) -> Result<Vec<Replica>, ApiError> {
-    let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
-    let leases = client.list(&LEASES, &options).await?.items;
+    let leases = Api::<Lease>::namespaced(client, namespace).list().await?;
     let scheduler = leases.iter().find(|lease| lease.name() == SCHEDULER_LEASE);
-    let scheduler = scheduler.map(|lease| lease.value_at("spec")).unwrap_or_default();
+    let scheduler = scheduler.and_then(|lease| lease.spec().holder_identity.as_ref());
 
-    let parse = |lease: &Arc<Object>| {
-        let mut replica: Replica = serde_json::from_str(&lease.annotation(LABEL)?).ok()?;
-        replica.schedules = scheduler["holderIdentity"] == replica.name;
+    let parse = |lease: &Lease| {
+        let mut replica: Replica = serde_json::from_str(lease.annotation(LABEL)?).ok()?;
+        replica.schedules = scheduler == Some(&replica.name);
 
-        let renewed: Timestamp = lease.value_at("spec")["renewTime"].as_str()?.parse().ok()?;
+        let renewed = lease.spec().renew_time.as_ref()?.0;
         (Timestamp::now().duration_since(renewed) < MAX_AGE).then_some(replica)
     };
     let mut replicas: Vec<_> = leases.iter().filter_map(parse).collect();
@@ -111,7 +113,7 @@ impl Membership {
     pub async fn renew(&self) -> Result<(), ApiError> {
         let name = self.lease_name();
         let lease = json!({
-            "apiVersion": LEASES.api_version(),
+            "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
             "metadata": {
                 "name": name,
@@ -127,14 +129,11 @@ impl Membership {
             },
         });
 
-        let at = ResourceRef::new(&LEASES, &self.namespace, &name);
-        let options = WriteOptions {
-            field_manager: crate::installation::NAME.to_owned(),
-            force: true,
-            dry_run: false,
-            strict: false,
-        };
-        self.client.patch(at, PatchType::Apply, lease.to_string().into(), &options).await.map(drop)
+        self.leases().with_field_manager(crate::installation::NAME).apply(&name, &lease).await.map(drop)
+    }
+
+    fn leases(&self) -> DynamicApi<'_> {
+        Api::<Lease>::namespaced(&*self.client, &self.namespace).undecoded()
     }
 
     /// Renews the Lease until `cancel` fires, and then deletes it.
@@ -142,9 +141,7 @@ impl Membership {
         cancel.run_until_cancelled(self.maintain()).await;
 
         let name = self.lease_name();
-        let options = DeleteOptions::default();
-        let delete = self.client.delete(ResourceRef::new(&LEASES, &self.namespace, &name), &options);
-        if !matches!(tokio::time::timeout(RENEW_INTERVAL, delete).await, Ok(Ok(()))) {
+        if !matches!(self.leases().with_timeout(RENEW_INTERVAL).delete(&name).await, Ok(true)) {
             tracing::warn!(name, "cannot delete the replica's Lease; it will expire");
         }
     }
@@ -175,15 +172,10 @@ impl Membership {
     async fn reconcile(&self, observations: &mut Observations) -> Result<(), ApiError> {
         self.renew().await?;
 
-        let options = ListOptions {
-            namespace: self.namespace.clone(),
-            label_selector: LABEL.to_owned(),
-            ..ListOptions::default()
-        };
-        let leases = self.client.list(&LEASES, &options).await?.items;
+        let leases = self.leases().list_matching(&ListOptions::labels(LABEL)).await?;
         for lease in observations.record(&leases) {
             tracing::info!(name = lease.annotation(NODE_NAME), "removing a replica whose Lease has expired");
-            self.delete(ResourceRef::new(&LEASES, &self.namespace, lease.name()), lease).await?;
+            Self::delete(self.leases(), lease).await?;
         }
 
         // During a rolling update, a replica with the scheduler would create the objects again.
@@ -197,21 +189,24 @@ impl Membership {
 
     /// Deletes the objects of the built-in scheduler plugins, except those that hold a user's settings.
     async fn remove_builtins(&self) -> Result<(), ApiError> {
-        let options = ListOptions { label_selector: BUILTIN_LABEL.to_owned(), ..ListOptions::default() };
-        for plugin in self.client.list(&PLUGINS, &options).await?.items {
+        let plugins = Api::<Plugin>::all(&*self.client).undecoded();
+        for plugin in plugins.list_matching(&ListOptions::labels(labels::BUILTIN)).await? {
             if is_unmodified_builtin(&plugin) {
-                self.delete(ResourceRef::new(&PLUGINS, "", plugin.name()), &plugin).await?;
+                Self::delete(plugins, &plugin).await?;
             }
         }
         Ok(())
     }
 
     /// Deletes an object, unless it has changed since it was read.
-    async fn delete(&self, at: ResourceRef<'_>, object: &Object) -> Result<(), ApiError> {
+    async fn delete(objects: DynamicApi<'_>, object: &Object) -> Result<(), ApiError> {
         let resource_version = Some(object.meta().resource_version);
-        match self.client.delete(at, &DeleteOptions { resource_version, ..DeleteOptions::default() }).await {
-            Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
-            result => result,
+        match objects
+            .delete_with(object.name(), &DeleteOptions { resource_version, ..DeleteOptions::default() })
+            .await
+        {
+            Err(error) if error.is_conflict() => Ok(()),
+            result => result.map(drop),
         }
     }
 }

@@ -3,14 +3,15 @@
 //! Invariant: the guard's policy exists for as long as Plugins can be written.
 
 use crate::grants::writer::{self, MANAGED_BY, ObjectId};
-use crate::installation::{CRDS, NAME};
-use crate::{certificate, crds, diagnostics, guard, replicas, webhook};
+use crate::installation::NAME;
+use crate::{certificate, crds, diagnostics, guard, replicas};
 use orlop_apimachinery::{Gvr, Object};
-use orlop_client::lease::LEASES;
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions};
+use orlop_client::{Api, ApiClient, ApiError, ListOptions};
+use orlop_types::resources::{
+    CUSTOM_RESOURCE_DEFINITIONS, LEASES, MUTATING_WEBHOOK_CONFIGURATIONS, SECRETS,
+    VALIDATING_ADMISSION_POLICIES, VALIDATING_ADMISSION_POLICY_BINDINGS, VALIDATING_WEBHOOK_CONFIGURATIONS,
+};
 use std::time::{Duration, Instant};
-
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 const CRD_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -47,16 +48,18 @@ impl Uninstaller<'_> {
     /// # Errors
     /// See [`UninstallError`].
     pub async fn detach(&self, namespace: &str) -> Result<(), UninstallError> {
-        if !self.dry_run && self.exists(&ObjectId::new(&guard::BINDINGS, "", NAME)).await? {
+        if !self.dry_run
+            && self.exists(&ObjectId::new(&VALIDATING_ADMISSION_POLICY_BINDINGS, "", NAME)).await?
+        {
             let restricted = guard::restrict_to_administrators(self.client).await;
             restricted.map_err(failed("restrict Plugins to administrators".to_owned()))?;
         }
 
         // The webhooks could reject the other deletions.
-        for gvr in [&webhook::MUTATING, &webhook::VALIDATING] {
+        for gvr in [&MUTATING_WEBHOOK_CONFIGURATIONS, &VALIDATING_WEBHOOK_CONFIGURATIONS] {
             self.delete(gvr, "", NAME).await?;
         }
-        for gvr in &writer::RESOURCES {
+        for gvr in writer::RESOURCES {
             self.delete_labeled(gvr, "", format!("{MANAGED_BY}={NAME}"), |object| {
                 writer::owner(object).is_some()
             })
@@ -79,12 +82,13 @@ impl Uninstaller<'_> {
     /// See [`UninstallError`].
     pub async fn purge(&self) -> Result<(), UninstallError> {
         for name in crds::NAMES {
-            self.delete(&CRDS, "", name).await?;
+            self.delete(&CUSTOM_RESOURCE_DEFINITIONS, "", name).await?;
         }
 
         let deadline = Instant::now() + CRD_TIMEOUT;
         for name in crds::NAMES {
-            while !self.dry_run && self.exists(&ObjectId::new(&CRDS, "", name)).await? {
+            while !self.dry_run && self.exists(&ObjectId::new(&CUSTOM_RESOURCE_DEFINITIONS, "", name)).await?
+            {
                 if Instant::now() > deadline {
                     return Err(UninstallError::CrdRemains(name));
                 }
@@ -92,8 +96,8 @@ impl Uninstaller<'_> {
             }
         }
 
-        self.delete(&guard::BINDINGS, "", NAME).await?;
-        self.delete(&guard::POLICIES, "", NAME).await
+        self.delete(&VALIDATING_ADMISSION_POLICY_BINDINGS, "", NAME).await?;
+        self.delete(&VALIDATING_ADMISSION_POLICIES, "", NAME).await
     }
 
     async fn delete_labeled(
@@ -103,11 +107,13 @@ impl Uninstaller<'_> {
         label_selector: String,
         is_own: fn(&Object) -> bool,
     ) -> Result<(), UninstallError> {
-        let options =
-            ListOptions { namespace: namespace.to_owned(), label_selector, ..ListOptions::default() };
-        let list = self.client.list(gvr, &options).await.map_err(failed(format!("list {}", gvr.resource)))?;
+        let list = Api::dynamic(self.client, gvr, namespace)
+            .list_matching(&ListOptions::labels(label_selector))
+            .await;
 
-        for object in list.items.iter().filter(|object| is_own(object)) {
+        for object in
+            list.map_err(failed(format!("list {}", gvr.resource)))?.iter().filter(|object| is_own(object))
+        {
             self.delete(gvr, object.namespace(), object.name()).await?;
         }
         Ok(())
@@ -118,8 +124,7 @@ impl Uninstaller<'_> {
         let existed = if self.dry_run {
             self.exists(&id).await?
         } else {
-            was_found(self.client.delete(id.at(), &DeleteOptions::default()).await)
-                .map_err(failed(format!("delete {id}")))?
+            id.api(self.client).delete(name).await.map_err(failed(format!("delete {id}")))?
         };
 
         if existed {
@@ -129,13 +134,10 @@ impl Uninstaller<'_> {
     }
 
     async fn exists(&self, id: &ObjectId) -> Result<bool, UninstallError> {
-        was_found(self.client.get(id.at()).await).map_err(failed(format!("read {id}")))
-    }
-}
-
-fn was_found<T>(result: Result<T, ApiError>) -> Result<bool, ApiError> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(false),
-        result => result.map(|_| true),
+        id.api(self.client)
+            .get_opt(&id.name)
+            .await
+            .map(|found| found.is_some())
+            .map_err(failed(format!("read {id}")))
     }
 }

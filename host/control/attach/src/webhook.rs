@@ -15,10 +15,11 @@ mod filters;
 mod probe;
 pub mod review;
 mod signature;
+pub(crate) mod stored;
 
 pub use callers::Connect;
 pub(crate) use configurations::notify_changes;
-pub use configurations::{InstallError, MUTATING, VALIDATING, install};
+pub use configurations::{InstallError, install};
 
 use crate::certificate::Certificate;
 use crate::guard::Guard;

@@ -2,6 +2,7 @@
 //!
 //! The plans that they produce are discarded.
 
+use orlop_apimachinery::patch::merge_patch;
 use orlop_controller_manager::Declaration;
 use orlop_plugin_set::health::PROBE_BYTES;
 use serde_json::{Map, Value, json};
@@ -36,20 +37,18 @@ impl Probe {
             "object": declaration.primary.as_ref().map(|primary| object(&primary.api_version)),
             "inputs": inputs, "attempt": 0, "memo": null,
         });
-
         if let Some(primary) = declaration.primaries.first() {
-            item["key"]["apiVersion"] = json!(primary.api_version);
-            item["key"]["resource"] = json!(primary.resource);
-            item["object"] = object(&primary.api_version);
-            item["object"]["kind"] = json!(primary.kind);
+            let key = json!({ "apiVersion": primary.api_version, "resource": primary.resource });
+            merge_patch(&mut item, &json!({ "key": key, "object": object(&primary.api_version) }));
+            merge_patch(&mut item, &json!({ "object": { "kind": primary.kind } }));
         }
 
-        let mut request = json!({ "now": 0 });
-        if declaration.is_handler {
-            item["children"] = json!([]);
-            request["seed"] = NAME.into();
-        }
-        request["items"] = json!([item]);
+        let request = if declaration.is_handler {
+            merge_patch(&mut item, &json!({ "children": [] }));
+            json!({ "now": 0, "seed": NAME, "items": [item] })
+        } else {
+            json!({ "now": 0, "items": [item] })
+        };
         Self { known_good: OnceLock::new(), synthetic: request.to_string().into_bytes() }
     }
 

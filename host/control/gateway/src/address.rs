@@ -3,16 +3,15 @@
 //! The HTTP client connects only to the addresses that the resolver here returns, so a DNS answer cannot change between
 //! the check and the connection.
 
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::core::v1::Service;
+use orlop_types::prelude::*;
 use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
 
 /// The instance metadata services of cloud providers that are outside the link-local ranges.
 const METADATA: [IpAddr; 4] = [
@@ -106,12 +105,11 @@ impl Resolver {
     }
 
     async fn cluster_ip(&self, namespace: &str, name: &str) -> Result<IpAddr, ResolveError> {
-        let service = self.api.get(ResourceRef::new(&SERVICES, namespace, name)).await;
-        let service = service.map_err(ResolveError::Service)?.to_value();
-        service["spec"]["clusterIP"]
-            .as_str()
-            .and_then(|text| text.parse().ok())
-            .ok_or(ResolveError::NoClusterIp)
+        let service = Api::<Service>::namespaced(&*self.api, namespace)
+            .get(name)
+            .await
+            .map_err(ResolveError::Service)?;
+        service.spec().cluster_ip.as_ref().and_then(|text| text.parse().ok()).ok_or(ResolveError::NoClusterIp)
     }
 
     async fn query(&self, name: String) -> io::Result<Vec<IpAddr>> {

@@ -1,7 +1,7 @@
 //! Sends requests to one endpoint.
 
 use crate::address::Resolver;
-use crate::credentials::{Credentials, CredentialsError, NAMESPACE, SECRETS};
+use crate::credentials::{Credentials, CredentialsError, NAMESPACE};
 use crate::endpoint::{self, EffectiveLimits, Endpoint, EndpointError};
 use crate::error::{ClientError, GatewayError};
 use crate::health::{Failure, Health, Reason};
@@ -12,8 +12,9 @@ use crate::tls;
 use http::header::ACCEPT_ENCODING;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use orlop_apimachinery::ErrorChain;
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, ApiClient};
 use orlop_telemetry::metrics::Exposition;
+use orlop_types::core::v1::Secret;
 use parking_lot::Mutex;
 use reqwest::{Client, Url};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -194,8 +195,8 @@ impl EndpointClient {
     /// Reads the Secret for every request, so that a change takes effect immediately.
     async fn credentials(&self, url: &Url) -> Result<Credentials, GatewayError> {
         let name = &self.endpoint.secret_name;
-        let credentials = match self.api.get(ResourceRef::new(&SECRETS, NAMESPACE, name)).await {
-            Ok(secret) => Credentials::read(&secret.to_value(), &self.plugin, &self.endpoint, url),
+        let credentials = match Api::<Secret>::namespaced(&*self.api, NAMESPACE).get(name).await {
+            Ok(secret) => Credentials::read(&secret, &self.plugin, &self.endpoint, url),
             Err(error) if error.is_not_found() => Err(CredentialsError::NotFound),
             Err(error) if error.is(orlop_apimachinery::Reason::Forbidden) => {
                 Err(CredentialsError::Forbidden(self.plugin.to_string()))

@@ -8,12 +8,10 @@ use crate::redaction::{MIN_FRAGMENT, Redactor};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use orlop_apimachinery::Gvr;
+use orlop_types::core::v1::Secret;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
-use serde_json::Value;
 
-pub(crate) static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 pub(crate) const NAMESPACE: &str = "kube-system";
 
 /// A Secret cannot be used as credentials. The user must fix the Secret, unless reading it failed.
@@ -52,7 +50,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// Reads the credentials for a request of `plugin` to `url`.
     pub(crate) fn read(
-        secret: &Value,
+        secret: &Secret,
         plugin: &str,
         endpoint: &Endpoint,
         url: &Url,
@@ -148,25 +146,26 @@ impl Credentials {
     }
 }
 
-fn key(secret: &Value, name: &str) -> Option<String> {
-    let text = String::from_utf8(STANDARD.decode(secret["data"][name].as_str()?).ok()?).ok()?;
+fn key(secret: &Secret, name: &str) -> Option<String> {
+    let text = String::from_utf8(secret.data.as_ref()?.get(name)?.0.clone()).ok()?;
     Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty())
 }
 
-fn lists(secret: &Value, name: &str, matches: impl Fn(&str) -> bool) -> bool {
+fn lists(secret: &Secret, name: &str, matches: impl Fn(&str) -> bool) -> bool {
     key(secret, name).is_some_and(|list| list.split([',', ' ', '\r', '\n']).any(matches))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use orlop_types::Decode as _;
+    use serde_json::{Value, json};
 
     fn read(keys: &[(&str, &str)], url: &str) -> Result<String, CredentialsError> {
         let keys = [("plugins", "cloud")].iter().chain(keys);
         let data: Value = keys.map(|(key, value)| (*key, STANDARD.encode(value))).collect();
         let read = Credentials::read(
-            &json!({ "data": data }),
+            &Secret::from_manifest(&json!({ "data": data })).unwrap(),
             "cloud",
             &Endpoint::default(),
             &url.parse().unwrap(),
@@ -205,7 +204,13 @@ mod tests {
         for form in ["Token KEY", "Token token=\"KEY\"", "sso-key a-long-account-id:KEY", "KEY "] {
             let token = STANDARD.encode(form.replace("KEY", "0123456789abcdef"));
             let secret = json!({ "data": { "token": token, "hosts": STANDARD.encode("a.example"), "plugins": STANDARD.encode("cloud") } });
-            let credentials = Credentials::read(&secret, "cloud", &Endpoint::default(), &url).unwrap();
+            let credentials = Credentials::read(
+                &Secret::from_manifest(&secret).unwrap(),
+                "cloud",
+                &Endpoint::default(),
+                &url,
+            )
+            .unwrap();
 
             let mut redactor = Redactor::default();
             credentials.apply(
@@ -229,8 +234,13 @@ mod tests {
             let keys =
                 [("username", user), ("password", password), ("hosts", "a.example"), ("plugins", "cloud")];
             let data: Value = keys.iter().map(|(key, value)| (*key, STANDARD.encode(value))).collect();
-            let read =
-                Credentials::read(&json!({ "data": data }), "cloud", &Endpoint::default(), &url).unwrap();
+            let read = Credentials::read(
+                &Secret::from_manifest(&json!({ "data": data })).unwrap(),
+                "cloud",
+                &Endpoint::default(),
+                &url,
+            )
+            .unwrap();
             assert_eq!(read.secrets, [&format!("{user}:{password}"), redacted]);
         }
     }
@@ -245,8 +255,12 @@ mod tests {
 
         let secret =
             json!({ "data": { "token": STANDARD.encode("t"), "hosts": STANDARD.encode("a.example") } });
-        let read =
-            Credentials::read(&secret, "cloud", &Endpoint::default(), &"https://a.example".parse().unwrap());
+        let read = Credentials::read(
+            &Secret::from_manifest(&secret).unwrap(),
+            "cloud",
+            &Endpoint::default(),
+            &"https://a.example".parse().unwrap(),
+        );
         assert!(matches!(read, Err(CredentialsError::PluginNotListed(_))));
     }
 }

@@ -6,9 +6,9 @@ use crate::client::{EndpointClient, Shared};
 use crate::cloud::CloudEndpoints;
 use crate::endpoint::Endpoint;
 use crate::error::GatewayError;
-use crate::health::Problem;
 use crate::images::Registry;
 use orlop_client::ApiClient;
+use orlop_plugin_api::EndpointProblem;
 use orlop_queries::DeclaredQueries;
 use orlop_telemetry::metrics::Exposition;
 use parking_lot::Mutex;
@@ -105,7 +105,7 @@ impl Gateway {
     }
 
     /// Lists what a manifest declares but the operator has not granted.
-    pub fn missing_grants(&self, plugin: &str, declared: &DeclaredQueries) -> Vec<Problem> {
+    pub fn missing_grants(&self, plugin: &str, declared: &DeclaredQueries) -> Vec<EndpointProblem> {
         let missing = |name: &String| Some(self.client(plugin, name).err()?.failure()?.to_problem(name));
         let mut problems: Vec<_> = declared.endpoints.iter().filter_map(missing).collect();
 
@@ -118,7 +118,7 @@ impl Gateway {
     }
 
     /// Returns the endpoints whose latest request failed, by plugin.
-    pub fn problems(&self) -> BTreeMap<String, Vec<Problem>> {
+    pub fn problems(&self) -> BTreeMap<String, Vec<EndpointProblem>> {
         let mut problems = BTreeMap::<_, Vec<_>>::new();
         for client in self.clients() {
             if let Some(problem) = client.health.problem(client.endpoint.label()) {

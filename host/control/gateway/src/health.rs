@@ -1,8 +1,8 @@
 //! The results of an endpoint's requests, for the Plugin's status and for metrics.
 
+use orlop_plugin_api::EndpointProblem;
 use orlop_telemetry::metrics::{Exposition, Labels};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,21 +12,6 @@ use tokio::time::Instant;
 /// How long a failure is reported if no other request follows. It exceeds the longest backoff of a controller.
 const EXPIRY: Duration = Duration::from_secs(10 * 60);
 const MAX_MESSAGE_CHARS: usize = 500;
-
-/// An entry of `status.endpoints`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Problem {
-    /// The endpoint's name, or its URL if it has none.
-    pub name: String,
-    /// CamelCase.
-    pub reason: String,
-    /// The latest error. It contains neither credentials nor the path of a request.
-    pub message: String,
-    /// The master that has the problem, unless all have it.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub master: String,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
@@ -60,8 +45,8 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn to_problem(&self, name: &str) -> Problem {
-        Problem {
+    pub(crate) fn to_problem(&self, name: &str) -> EndpointProblem {
+        EndpointProblem {
             name: name.to_owned(),
             reason: self.reason.as_str().to_owned(),
             message: self.message.chars().take(MAX_MESSAGE_CHARS).collect(),
@@ -114,7 +99,7 @@ impl Health {
         state.updated = Some(Instant::now());
     }
 
-    pub(crate) fn problem(&self, name: &str) -> Option<Problem> {
+    pub(crate) fn problem(&self, name: &str) -> Option<EndpointProblem> {
         self.state.lock().current_failure().map(|failure| failure.to_problem(name))
     }
 

@@ -28,7 +28,6 @@ pub use cloud::{CloudEndpoints, CloudOperation, JOIN_TOKEN};
 pub use endpoint::{Endpoint, EndpointError, EndpointListError, Limits, SideEffectClass, UrlError};
 pub use error::GatewayError;
 pub use gateway::Gateway;
-pub use health::Problem;
 pub use images::cosign;
 pub use message::{Request, Response};
 

@@ -5,12 +5,13 @@ mod https;
 mod images;
 mod server;
 
-use crate::credentials::{NAMESPACE, SECRETS};
+use crate::credentials::NAMESPACE;
 use crate::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_queries::{DeclaredQueries, Origin, Outbound, Outcome, SideEffects};
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::SECRETS;
 use serde_json::{Value, json};
 use server::{Server, respond};
 use std::sync::Arc;

@@ -1,14 +1,17 @@
 //! Watches the objects that configure the plugin system, and reports the outcome in their status and in Events.
 
+use crate::condition::Statement;
+use crate::manager::MANAGER;
+use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
-use orlop_client::{
-    ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, Occurrence, ResourceRef,
-    WriteOptions,
+use orlop_client::{Api, ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, Occurrence};
+use orlop_plugin_api::{
+    Condition, ConditionReason, ConditionType, PolicyStatus, ProfileRemark, RemarkReason,
 };
-use orlop_plugin_set::trial::TRIAL_FAILED;
 use orlop_scheduler::TrialFailures;
-use orlop_scheduler::config::Remark;
+use orlop_scheduler::config::{self, Remark};
+use orlop_types::ConditionStatus::{False, True};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +19,6 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-const COMPONENT: &str = "orlop-plugin-manager";
 /// How often files are checked for changes and failed status writes are retried.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -51,55 +53,58 @@ impl Acceptance {
     }
 
     /// Returns `status.plugins`.
-    fn plugins(&self) -> Value {
+    fn plugins(&self) -> Vec<ProfileRemark> {
         match self {
-            Self::ProfilePartlyInForce(remarks) => json!(remarks),
+            Self::ProfilePartlyInForce(remarks) => remarks.iter().map(profile_remark).collect(),
             Self::FailedTrial { failures, .. } => {
-                let mut entry = json!(failures);
-                entry["reason"] = TRIAL_FAILED.into();
-                json!([entry])
+                let TrialFailures { name, revision, message } = failures.clone();
+                vec![ProfileRemark {
+                    message,
+                    name,
+                    reason: RemarkReason::TrialFailed,
+                    revision: Some(revision),
+                }]
             }
-            _ => Value::Null,
+            _ => Vec::new(),
         }
     }
 }
 
-/// Returns the failed trial that the status of a SchedulerProfile records for its current spec.
-pub(crate) fn failed_trial(object: &Object) -> Option<TrialFailures> {
-    let status = object.value_at("status");
-    let entry = status["plugins"].as_array()?.iter().find(|entry| entry["reason"] == TRIAL_FAILED)?;
-    let is_current = status["observedGeneration"] == object.meta().generation;
-    serde_json::from_value(entry.clone()).ok().filter(|_| is_current)
+fn profile_remark(remark: &Remark) -> ProfileRemark {
+    let reason = match remark.reason {
+        config::RemarkReason::Overridden => RemarkReason::Overridden,
+        config::RemarkReason::NotActive => RemarkReason::NotActive,
+        config::RemarkReason::NotCalled => RemarkReason::NotCalled,
+    };
+    ProfileRemark { message: remark.message.clone(), name: remark.name.clone(), reason, revision: None }
 }
 
-/// Returns a condition about an object's current spec, which replaces `old`.
-pub(crate) fn condition(
-    object: &Object,
-    old: &Value,
-    kind: &str,
-    status: &str,
-    reason: &str,
-    message: &str,
-) -> Value {
-    let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-    let since = old["lastTransitionTime"].as_str().filter(|_| old["status"] == status).unwrap_or(&now);
-    json!({
-        "type": kind, "status": status, "reason": reason, "message": message,
-        "lastTransitionTime": since, "observedGeneration": object.meta().generation,
+/// Returns the status of a PluginPolicy or a SchedulerProfile. The leader replaces one that cannot be read.
+pub(crate) fn status(object: &Object) -> PolicyStatus {
+    PolicyStatus::of(object).unwrap_or_else(|error| {
+        tracing::warn!(name = object.name(), %error, "cannot read the status of a policy or a profile");
+        PolicyStatus::default()
     })
 }
 
-/// Returns an object's current spec and its last accepted one.
+/// Returns the failed trial that the status of a SchedulerProfile records for its current spec.
+pub(crate) fn failed_trial(object: &Object) -> Option<TrialFailures> {
+    let status =
+        Some(status(object)).filter(|status| status.observed_generation == object.meta().generation)?;
+    let entry = status.plugins.into_iter().find(|entry| entry.reason == RemarkReason::TrialFailed)?;
+    Some(TrialFailures { name: entry.name, revision: entry.revision?, message: entry.message })
+}
+
+/// Returns an object's current spec and its last accepted one. Their formats are those of configuration files.
 pub(crate) fn specs(object: &Object) -> (Value, Option<Value>) {
-    let value = object.to_value();
-    let at = |pointer| value.pointer(pointer).filter(|spec| spec.is_object()).cloned();
-    (at("/spec").unwrap_or_else(|| json!({})), at("/status/accepted"))
+    let spec = Some(object.value_at("spec")).filter(Value::is_object);
+    (spec.unwrap_or_else(|| json!({})), status(object).accepted.filter(Value::is_object))
 }
 
 /// A watch of all objects of one kind.
 pub(crate) struct Watched {
     pub(crate) cache: Cache,
-    gvr: Gvr,
+    gvr: &'static Gvr,
     kind: &'static str,
     client: Arc<dyn ApiClient>,
     events: EventRecorder,
@@ -113,15 +118,14 @@ impl Watched {
     pub(crate) async fn start(
         client: Arc<dyn ApiClient>,
         kind: &'static str,
-        resource: &'static str,
+        gvr: &'static Gvr,
         tasks: &TaskTracker,
         cancel: CancellationToken,
     ) -> Option<Self> {
-        let gvr = Gvr::new("orlop.dev", "v1", resource);
         let informer = Informer::new(client.clone(), gvr.clone(), ListOptions::default());
         let (cache, following) = informer.start(cancel.clone());
         tasks.spawn(following);
-        let source = EventSource { component: COMPONENT.to_owned(), host: String::new() };
+        let source = EventSource { component: MANAGER.to_owned(), host: String::new() };
         let (events, writing) = EventRecorder::new(client.clone(), source);
         tasks.spawn(cancel.clone().run_until_cancelled_owned(writing));
         let revision = AtomicU64::new(0);
@@ -144,47 +148,58 @@ impl Watched {
     }
 
     /// Writes a status and an Event, unless the object already has that status. `conditions` follow `Accepted`.
-    pub(crate) async fn tell(&self, object: &Object, acceptance: &Acceptance, mut conditions: Vec<Value>) {
+    pub(crate) async fn tell(
+        &self,
+        object: &Object,
+        acceptance: &Acceptance,
+        mut conditions: Vec<Condition>,
+    ) {
         let (spec, before) = specs(object);
-        let (status, reason, message, accepted) = match acceptance {
-            Acceptance::InForce => ("True", "InForce", "in force".to_owned(), Some(spec)),
-            Acceptance::PartlyInForce(cause) => ("True", "PartlyInForce", cause.clone(), Some(spec)),
+        let (holds, reason, message, accepted) = match acceptance {
+            Acceptance::InForce => (True, ConditionReason::InForce, "in force".to_owned(), Some(spec)),
+            Acceptance::PartlyInForce(cause) => {
+                (True, ConditionReason::PartlyInForce, cause.clone(), Some(spec))
+            }
             Acceptance::ProfilePartlyInForce(remarks) => {
                 let messages: Vec<_> = remarks.iter().map(|remark| remark.message.as_str()).collect();
-                ("True", "PartlyInForce", messages.join("; "), Some(spec))
+                (True, ConditionReason::PartlyInForce, messages.join("; "), Some(spec))
             }
-            Acceptance::Overridden(cause) => ("False", "Overridden", cause.clone(), before),
-            Acceptance::Refused(cause) | Acceptance::FailedTrial { cause, .. } => {
-                ("False", "Refused", format!("{cause}; the previous configuration remains in effect"), before)
-            }
+            Acceptance::Overridden(cause) => (False, ConditionReason::Overridden, cause.clone(), before),
+            Acceptance::Refused(cause) | Acceptance::FailedTrial { cause, .. } => (
+                False,
+                ConditionReason::Refused,
+                format!("{cause}; the previous configuration remains in effect"),
+                before,
+            ),
         };
 
-        let old = object.value_at("status")["conditions"].clone();
-        conditions.insert(0, condition(object, &old[0], "Accepted", status, reason, &message));
+        let old = status(object);
+        let observed_generation = object.meta().generation;
+        let verdict = Statement::new(ConditionType::Accepted, holds, reason.clone(), &message);
+        conditions.insert(0, verdict.into_condition(observed_generation, old.conditions.first()));
         let plugins = acceptance.plugins();
-        if old.as_array() == Some(&conditions) && object.value_at("status.plugins") == plugins {
+        if old.conditions == conditions && old.plugins == plugins {
             return;
         }
 
-        let generation = object.meta().generation;
-        let mut status =
-            json!({ "observedGeneration": generation, "conditions": conditions, "accepted": accepted });
-        if !plugins.is_null() {
-            status["plugins"] = plugins;
-        }
-        if self.write_status(object, status).await {
-            self.announce(object.name(), reason, message);
+        let mut changed = object.to_value();
+        changed["status"] = json!(PolicyStatus { observed_generation, conditions, accepted, plugins });
+        if self.write_status(object.name(), &changed).await {
+            self.announce(object.name(), reason.as_str(), message);
         }
     }
 
-    /// Returns whether the status was written.
-    pub(crate) async fn write_status(&self, object: &Object, status: Value) -> bool {
-        let mut value = object.to_value();
-        value["status"] = status;
+    /// Replaces only the conditions.
+    pub(crate) async fn set_conditions(&self, object: &Object, conditions: &[Condition]) {
+        let mut changed = object.to_value();
+        merge_patch(&mut changed, &json!({ "status": { "conditions": conditions } }));
+        self.write_status(object.name(), &changed).await;
+    }
 
-        let at = ResourceRef::new(&self.gvr, "", object.name()).subresource("status");
-        let options = WriteOptions { field_manager: COMPONENT.to_owned(), ..WriteOptions::default() };
-        let written = self.client.update(at, value.to_string().into(), &options).await;
+    /// Returns whether the status was written.
+    async fn write_status(&self, name: &str, changed: &Value) -> bool {
+        let statuses = Api::dynamic(&*self.client, self.gvr, "").subresource("status");
+        let written = statuses.with_field_manager(MANAGER).replace(name, changed).await;
         written
             .inspect_err(
                 |error| tracing::debug!(%error, kind = self.kind, "failed to write a status; will retry"),

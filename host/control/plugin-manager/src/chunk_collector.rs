@@ -3,12 +3,13 @@
 //! An unused chunk first gets the label [`UNUSED`], and is deleted if it is unchanged [`GRACE_PERIOD`] later. An upload
 //! that reuses the chunk removes the label, so the deletion's precondition fails. Every pass reads the store, not a cache.
 
-use crate::manager::REVISIONS;
 use orlop_apimachinery::{ErrorChain, Object, ObjectError};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
-use orlop_plugin_set::chunks::{CHUNKS, ChunkError, UNUSED};
+use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, Patch, ResourceRef};
+use orlop_plugin_api::PluginChunk;
+use orlop_plugin_set::chunks::{ChunkError, UNUSED};
 use orlop_plugin_set::interpreter::{self, InterpreterError, Interpreters};
-use orlop_plugin_set::object::PLUGINS;
+use orlop_types::meta::v1::ListMeta;
+use orlop_types::resources::{PLUGIN_CHUNKS, PLUGIN_REVISIONS, PLUGINS};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -123,7 +124,7 @@ async fn interpreter_chunks(client: &dyn ApiClient, digest: &str) -> Result<Vec<
 async fn list_chunks(client: &dyn ApiClient) -> Result<Vec<Arc<Object>>, CollectError> {
     #[derive(Deserialize)]
     struct Page {
-        metadata: Value,
+        metadata: ListMeta,
         items: Vec<Item>,
     }
     #[derive(Deserialize)]
@@ -132,14 +133,15 @@ async fn list_chunks(client: &dyn ApiClient) -> Result<Vec<Arc<Object>>, Collect
     }
 
     if !client.prefers_watch_list() {
-        return Ok(client.list(&CHUNKS, &ListOptions::default()).await?.items);
+        return Ok(Api::<PluginChunk>::all(client).undecoded().list().await?);
     }
 
     let mut chunks = Vec::new();
     let mut next = String::new();
     loop {
-        let body =
-            client.query(ResourceRef::new(&CHUNKS, "", ""), &[("limit", "8"), ("continue", &next)]).await?;
+        let body = client
+            .query(ResourceRef::new(&PLUGIN_CHUNKS, "", ""), &[("limit", "8"), ("continue", &next)])
+            .await?;
         let page: Page =
             serde_json::from_slice(&body).map_err(ObjectError::Malformed).map_err(CollectError::List)?;
         for Item { metadata } in page.items {
@@ -148,7 +150,7 @@ async fn list_chunks(client: &dyn ApiClient) -> Result<Vec<Arc<Object>>, Collect
             ));
         }
 
-        page.metadata["continue"].as_str().unwrap_or_default().clone_into(&mut next);
+        next = page.metadata.continue_.unwrap_or_default();
         if next.is_empty() {
             return Ok(chunks);
         }
@@ -185,8 +187,8 @@ async fn references(client: &dyn ApiClient) -> Result<References, CollectError> 
 
     // References move from Plugins to their revisions, so this order misses none.
     let mut used = References::default();
-    for gvr in [&PLUGINS, &REVISIONS] {
-        for object in client.list(gvr, &ListOptions::default()).await?.items {
+    for gvr in [&PLUGINS, &PLUGIN_REVISIONS] {
+        for object in Api::dynamic(client, gvr, "").list().await? {
             let fields: Fields = object.parse().map_err(|source| CollectError::Source {
                 object: format!("{}/{}", gvr.resource, object.name()),
                 source,
@@ -206,15 +208,14 @@ async fn references(client: &dyn ApiClient) -> Result<References, CollectError> 
 }
 
 async fn set_label(client: &dyn ApiClient, chunk: &Object, value: Option<&str>) -> Result<(), ApiError> {
-    let patch = json!({ "metadata": { "labels": { UNUSED: value } } });
-    let at = ResourceRef::new(&CHUNKS, "", chunk.name());
-    client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
+    let patch = Patch::merge(json!({ "metadata": { "labels": { UNUSED: value } } }));
+    Api::<PluginChunk>::all(client).patch(chunk.name(), patch).await.map(drop)
 }
 
 async fn delete(client: &dyn ApiClient, chunk: &Object) -> Result<(), ApiError> {
     let options =
         DeleteOptions { resource_version: Some(chunk.meta().resource_version), ..DeleteOptions::default() };
-    client.delete(ResourceRef::new(&CHUNKS, "", chunk.name()), &options).await
+    Api::<PluginChunk>::all(client).delete_with(chunk.name(), &options).await.map(drop)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use orlop_plugin::cloud::{CloudWorld, Https, Request, Response};
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime};
 use orlop_plugin_set::health::{Health, MemoryUse, PROBE_BYTES};
 use orlop_plugin_set::{ActivePlugin, PluginSets};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -80,10 +81,15 @@ impl Sandbox for Wasm {
 
 /// Describes a request by its operation, and by the name of its object if it has one.
 fn subject(request: &[u8]) -> Option<String> {
-    let request: serde_json::Value = serde_json::from_slice(request).ok()?;
-    let operation = request["operation"].as_str()?;
-    let name = ["name", "id"].iter().find_map(|field| request[field].as_str());
-    Some(name.map_or_else(|| operation.to_owned(), |name| format!("{operation} {name}")))
+    #[derive(Deserialize)]
+    struct Subject {
+        operation: String,
+        name: Option<String>,
+        id: Option<String>,
+    }
+
+    let Subject { operation, name, id } = serde_json::from_slice(request).ok()?;
+    Some(name.or(id).map_or_else(|| operation.clone(), |name| format!("{operation} {name}")))
 }
 
 fn open(runtime: &Runtime, endpoints: &Endpoints, active: &ActivePlugin) -> Option<Cloud> {

@@ -5,8 +5,9 @@
 
 use orlop_apimachinery::Object;
 use orlop_client::{ApiClient, Delta};
-use orlop_gateway::{Endpoint, Gateway, Problem};
+use orlop_gateway::{Endpoint, Gateway};
 use orlop_plugin::{Kind, Manifest};
+use orlop_plugin_api::EndpointProblem;
 use orlop_plugin_set::object::SpecError;
 use orlop_queries::Outbound;
 use parking_lot::Mutex;
@@ -26,7 +27,7 @@ const MAX_PROBLEMS: usize = 16;
 pub(crate) struct Endpoints {
     gateway: OnceLock<Arc<Gateway>>,
     /// By plugin.
-    problems: Mutex<BTreeMap<String, Vec<Problem>>>,
+    problems: Mutex<BTreeMap<String, Vec<EndpointProblem>>>,
 }
 
 impl Endpoints {
@@ -66,7 +67,7 @@ impl Endpoints {
         Some(self.gateway()?.outbound(plugin, manifest.queries.as_ref()?))
     }
 
-    pub(crate) fn problems(&self, plugin: &str) -> Vec<Problem> {
+    pub(crate) fn problems(&self, plugin: &str) -> Vec<EndpointProblem> {
         self.problems.lock().get(plugin).into_iter().flatten().take(MAX_PROBLEMS).cloned().collect()
     }
 }

@@ -1,9 +1,13 @@
 //! The plugin system: manages the active plugins, and starts the components that call them.
 //!
+//! [`PluginSystem`] starts a [`PluginManager`], which keeps one lifecycle for each Plugin. A lifecycle is a state machine
+//! that returns actions, such as staging a module. The runner performs them, publishes the resulting set of plugins to
+//! the adapters, and writes each status. Masters coordinate only through that status, whose types are in
+//! [`orlop_plugin_api`].
+//!
 //! - [`system`]: starts and runs everything, and loads the plugin policy
 //! - [`environment`]: the enabled plugins, their prerequisites and the Leases
 //! - [`manager`]: turns `Plugin` objects and embedded modules into the set of active plugins
-//! - [`activations`]: the order in which revisions were active
 //! - [`endpoints`]: the network access of plugins
 //! - [`modules`]: the on-disk store of fetched modules
 //! - [`chunk_collector`]: deletes the unused parts of large modules
@@ -19,9 +23,9 @@
 #![forbid(unsafe_code)]
 
 mod acceptance;
-pub mod activations;
 mod chunk_collector;
 mod cloud;
+mod condition;
 mod endpoints;
 mod environment;
 pub mod finalizers;

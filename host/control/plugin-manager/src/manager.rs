@@ -33,7 +33,7 @@ mod stage;
 mod status;
 mod trials;
 
-pub(crate) use revisions::REVISIONS;
+pub(crate) use report::MANAGER;
 pub(crate) use stage::check_settings;
 pub(crate) use stage::verify;
 

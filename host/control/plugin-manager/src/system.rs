@@ -21,19 +21,22 @@ use orlop_admission_adapter::hooks::AdmissionHooks;
 use orlop_admission_adapter::{PluginAdmission, audit};
 use orlop_client::admission::Admission;
 use orlop_client::authorization::Authorizer;
-use orlop_client::lease::{LEASES, LeaderConfig, LeaderElector};
+use orlop_client::lease::{LeaderConfig, LeaderElector};
 use orlop_client::plugin_streams::PluginStreams;
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, ApiClient};
 use orlop_controller_adapter as controller;
 use orlop_controller_manager::{ControllerManager, ManagerOptions};
 use orlop_plugin::{Kind, Runtime, RuntimeError, RuntimeOptions};
+use orlop_plugin_api::Plugin;
 use orlop_plugin_set::PluginProvider;
 use orlop_plugin_set::access::Reviews;
 use orlop_plugin_set::monitor::{Monitor, MonitorStreams};
-use orlop_plugin_set::object::{Builtins, PLUGINS};
+use orlop_plugin_set::object::Builtins;
 use orlop_plugin_set::policy::PolicyError;
 use orlop_policy_file::PolicyFile;
 use orlop_scheduler::{Clients, Decisions};
+use orlop_types::coordination::v1::Lease;
+use orlop_types::resources::PLUGIN_POLICIES;
 use preflight::Preflight;
 use scheduling::Scheduling;
 use serde_json::{Value, json};
@@ -408,7 +411,7 @@ async fn manage(
     tasks: TaskTracker,
     cancel: CancellationToken,
 ) {
-    let objects = Watched::start(client.clone(), "PluginPolicy", "pluginpolicies", &tasks, cancel.clone());
+    let objects = Watched::start(client.clone(), "PluginPolicy", &PLUGIN_POLICIES, &tasks, cancel.clone());
     let Some(objects) = objects.await else { return };
 
     if sources.start(&objects, &manager).await {
@@ -420,9 +423,9 @@ async fn manage(
 /// Waits until the object of each running plugin has a status, in which the command line looks up its name.
 async fn wait_for_statuses(manager: &PluginManager, client: &dyn ApiClient) {
     let set = manager.sets().borrow().clone();
+    let plugins = Api::<Plugin>::all(client);
     for name in set.plugins.keys() {
-        let at = ResourceRef::new(&PLUGINS, "", name);
-        while !client.get(at).await.is_ok_and(|object| object.value_at("status")["plugin"].is_string()) {
+        while !plugins.get(name).await.is_ok_and(|plugin| plugin.status.observed_generation > 0) {
             tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
     }
@@ -431,7 +434,7 @@ async fn wait_for_statuses(manager: &PluginManager, client: &dyn ApiClient) {
 /// Returns if this Lease was never held. Otherwise it never returns.
 async fn lease_never_held(client: Arc<dyn ApiClient>, lease: LeaderConfig) {
     loop {
-        match client.get(ResourceRef::new(&LEASES, &lease.namespace, &lease.name)).await {
+        match Api::<Lease>::namespaced(&*client, &lease.namespace).undecoded().get(&lease.name).await {
             Ok(_) => return std::future::pending().await,
             Err(error) if error.is_not_found() => return,
             Err(_) => tokio::time::sleep(lease.retry_period).await,
@@ -443,12 +446,12 @@ async fn lease_never_held(client: Arc<dyn ApiClient>, lease: LeaderConfig) {
 fn node_ipam(cluster_cidr: &str) -> Value {
     let (cluster_cidr, ipv6) = cluster_cidr.split_once(',').unwrap_or((cluster_cidr, ""));
     let prefix = cluster_cidr.parse::<ipnet::IpNet>().map(|cidr| cidr.prefix_len());
-    let mut config =
-        json!({ "clusterCIDR": cluster_cidr, "nodeCIDRMaskSize": prefix.unwrap_or_default().max(24) });
-    if !ipv6.is_empty() {
-        config["embeddedIn"] = ipv6.into();
+    let mask_size = prefix.unwrap_or_default().max(24);
+
+    match ipv6 {
+        "" => json!({ "clusterCIDR": cluster_cidr, "nodeCIDRMaskSize": mask_size }),
+        _ => json!({ "clusterCIDR": cluster_cidr, "nodeCIDRMaskSize": mask_size, "embeddedIn": ipv6 }),
     }
-    config
 }
 
 /// The user that runs the controllers.

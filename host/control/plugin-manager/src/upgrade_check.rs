@@ -6,16 +6,16 @@
 //! because modules from files and registries are on its own disk.
 
 use crate::manager::revisions::{self, is_owned};
-use crate::manager::{REVISIONS, verify};
+use crate::manager::verify;
 use crate::modules;
 use orlop_apimachinery::{ErrorChain, Object};
-use orlop_client::{ApiClient, ApiError, ListOptions};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_plugin::{Digest, PluginError, Retired};
+use orlop_plugin_api::{Plugin, PluginRevision, PluginStatus};
 use orlop_plugin_set::names;
-use orlop_plugin_set::object::{Builtins, Fetched, PLUGINS, PluginSpec, StageError, unpack_text};
+use orlop_plugin_set::object::{Builtins, Fetched, PluginSpec, StageError, unpack_text};
 use orlop_plugin_set::policy::{self, PluginPolicy};
 use orlop_plugin_set::replacement::{Builtin, NameConflict};
-use serde::Deserialize;
 use std::error::Error;
 use std::fmt;
 use std::path::Path;
@@ -105,19 +105,6 @@ impl Finding {
     }
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Status {
-    active_revision: Option<u64>,
-    candidate_revision: Option<u64>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PluginObject {
-    status: Status,
-}
-
 /// Where the check reads modules from.
 pub struct UpgradeCheck<'a> {
     pub client: &'a dyn ApiClient,
@@ -133,8 +120,8 @@ impl UpgradeCheck<'_> {
     /// # Errors
     /// If the Plugins or their revisions cannot be listed.
     pub async fn run(&self) -> Result<Vec<Finding>, ApiError> {
-        let plugins = self.client.list(&PLUGINS, &ListOptions::default()).await?.items;
-        let revisions = self.client.list(&REVISIONS, &ListOptions::default()).await?.items;
+        let plugins = Api::<Plugin>::all(self.client).undecoded().list().await?;
+        let revisions = Api::<PluginRevision>::all(self.client).undecoded().list().await?;
 
         let mut findings = Vec::new();
         for plugin in &plugins {
@@ -168,8 +155,8 @@ impl UpgradeCheck<'_> {
             is_builtin_object: self.is_builtin_object(plugin),
             problem,
         };
-        let status = match plugin.parse::<PluginObject>() {
-            Ok(object) => object.status,
+        let status = match PluginStatus::of(plugin) {
+            Ok(status) => status,
             Err(error) => return vec![finding(None, true, Problem::Unloadable(error.into()))],
         };
 

@@ -13,9 +13,8 @@ use super::discovery::Discovery;
 use super::object::StageError;
 use super::set::{ActivePlugin, PluginSets};
 use async_trait::async_trait;
-use orlop_apimachinery::Gvr;
-use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX, SERVICE_ACCOUNT_PREFIX};
+use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_client::ApiError;
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
 use orlop_client::write::{Op, Write};
@@ -256,8 +255,8 @@ pub fn is_namespaces(group: &str, resource: &str) -> bool {
 /// Whether a resource is namespaced, if the module has its CRD.
 fn defines_namespaced(manifest: &Manifest, group: &str, resource: &str) -> Option<bool> {
     let name = format!("{resource}.{group}");
-    let crd = manifest.custom_resource_definitions.iter().find(|crd| crd["metadata"]["name"] == name)?;
-    Some(crd["spec"]["scope"] == "Namespaced")
+    let crd = crate::crds::declared(manifest).find(|crd| crd.name == name)?;
+    Some(crd.is_namespaced)
 }
 
 /// Whether a grant covers a request that the host makes for a plugin. It deletes a collection by listing it and deleting
@@ -381,7 +380,7 @@ mod tests {
     async fn reading_a_resource_requires_a_grant() {
         let manifest = manifest();
         let none = check_reads(&GrantsOnly, "mine", &manifest, &[]).await.unwrap_err();
-        assert_eq!(none.reason(), "Forbidden");
+        assert_eq!(none.reason().as_str(), "Forbidden");
         let text = none.to_string();
         assert!(
             text.contains("deployments of API group \"apps\", which system:plugin:mine may not list"),

@@ -12,22 +12,20 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::read::{GzEncoder, MultiGzDecoder};
 use futures::{StreamExt, TryStreamExt};
+use orlop_apimachinery::Object;
 use orlop_apimachinery::status::Reason;
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, Patch};
 use orlop_plugin::Digest;
-use serde::Deserialize;
+use orlop_plugin_api::PluginChunk;
+pub use orlop_plugin_api::labels::UNUSED;
+use orlop_types::Decode as _;
+use orlop_types::resources::PLUGIN_CHUNKS;
+pub use orlop_types::resources::PLUGIN_CHUNKS as CHUNKS;
 use serde_json::{Value, json};
 use std::io::{self, Read};
 use std::num::NonZero;
 use std::sync::Arc;
 use std::thread;
-
-/// `pluginchunks.orlop.dev`
-pub static CHUNKS: Gvr = Gvr::new("orlop.dev", "v1", "pluginchunks");
-
-/// The label of a chunk that is going to be deleted. Removing it prevents that.
-pub const UNUSED: &str = "orlop.dev/unused";
 
 /// The maximum size of a chunk after decompression.
 pub const CHUNK_BYTES: usize = 1 << 20;
@@ -83,7 +81,7 @@ impl Chunk {
     #[must_use]
     pub fn to_object(&self) -> Value {
         json!({
-            "apiVersion": CHUNKS.api_version(),
+            "apiVersion": PLUGIN_CHUNKS.api_version(),
             "kind": "PluginChunk",
             "metadata": { "name": self.name },
             "data": STANDARD.encode(&self.data),
@@ -145,9 +143,8 @@ pub(crate) async fn retain(client: &dyn ApiClient, name: &str) -> Result<Arc<Obj
         return Ok(object);
     }
 
-    let at = ResourceRef::new(&CHUNKS, "", name);
-    let patch = json!({ "metadata": { "labels": { UNUSED: null } } }).to_string();
-    match client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await {
+    let patch = Patch::merge(json!({ "metadata": { "labels": { UNUSED: null } } }));
+    match Api::<PluginChunk>::all(client).patch(name, patch).await {
         Ok(_) => Ok(object),
         Err(error) if error.is_not_found() => Err(ChunkError::Missing(name.to_owned())),
         Err(error) => Err(ChunkError::Store(name.to_owned(), Box::new(error))),
@@ -166,8 +163,7 @@ async fn store_one(client: &dyn ApiClient, chunk: &Chunk) -> Result<(), ChunkErr
         result => return result.map(drop),
     }
 
-    let body = chunk.to_object().to_string();
-    match client.create(ResourceRef::new(&CHUNKS, "", ""), body.into(), &WriteOptions::default()).await {
+    match Api::<PluginChunk>::all(client).create(&chunk.to_object()).await {
         Ok(_) => Ok(()),
         Err(error) if error.is(Reason::AlreadyExists) => Ok(()),
         Err(error) => Err(ChunkError::Store(chunk.name.clone(), Box::new(error))),
@@ -181,7 +177,7 @@ pub(crate) async fn get(client: &dyn ApiClient, name: &str) -> Result<Chunk, Chu
 }
 
 async fn get_object(client: &dyn ApiClient, name: &str) -> Result<Arc<Object>, ChunkError> {
-    match client.get(ResourceRef::new(&CHUNKS, "", name)).await {
+    match Api::<PluginChunk>::all(client).undecoded().get(name).await {
         Ok(object) => Ok(object),
         Err(error) if error.is_not_found() => Err(ChunkError::Missing(name.to_owned())),
         Err(error) => Err(ChunkError::Api(name.to_owned(), Box::new(error))),
@@ -195,13 +191,10 @@ async fn unpack(object: Arc<Object>) -> Result<Vec<u8>, ChunkError> {
 }
 
 fn decode(object: &Object) -> io::Result<Chunk> {
-    #[derive(Deserialize)]
-    struct Fields {
-        data: String,
-    }
+    let stored = PluginChunk::decode(object).map_err(io::Error::other)?;
+    let data = STANDARD.decode(stored.data).map_err(io::Error::other)?;
 
     // Only Orlop's own API server checks the name.
-    let data = STANDARD.decode(object.parse::<Fields>()?.data).map_err(io::Error::other)?;
     let chunk = Chunk::from_data(data);
     if chunk.name != object.name() {
         return Err(io::Error::other("its name is not the SHA-256 of its data"));

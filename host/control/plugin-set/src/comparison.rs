@@ -10,11 +10,10 @@
 //! or abandons a candidate; it reads these counters about twice a second.
 
 use super::latency::Latency;
-use super::rollout::{MIN_SAMPLES, as_float};
 use super::set::ActivePlugin;
+pub use orlop_plugin_api::{Example, Numbers, Times};
 use orlop_scheduler::framework::Descriptor;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,17 +70,6 @@ fn spread(key: &str) -> u64 {
     }
     hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     hash ^ (hash >> 33)
-}
-
-/// An input on which the two revisions differed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Example {
-    /// The input, such as `create pods default/web-1`.
-    pub key: String,
-    /// A description of the active revision's result.
-    pub active: String,
-    /// A description of the candidate's result.
-    pub candidate: String,
 }
 
 /// The counters for one mode of one candidate. All methods are cheap and may be called from any thread.
@@ -239,8 +227,8 @@ impl Comparison {
             compared: self.compared.load(Ordering::Relaxed),
             different: self.different.load(Ordering::Relaxed),
             dropped: self.dropped.load(Ordering::Relaxed),
-            active: Times::of(&self.active),
-            candidate: Times::of(&self.candidate),
+            active: times(&self.active),
+            candidate: times(&self.candidate),
         }
     }
 
@@ -263,58 +251,8 @@ impl Comparison {
     }
 }
 
-/// A snapshot of a [`Comparison`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Numbers {
-    /// Since the mode began.
-    #[serde(skip)]
-    pub elapsed: Duration,
-    /// The number of inputs that both revisions handled.
-    pub compared: u64,
-    /// The number of those with different results.
-    pub different: u64,
-    /// The number of inputs that were dropped because the queue was full.
-    pub dropped: u64,
-    /// The active revision's latency.
-    pub active: Times,
-    /// The candidate's latency. Its count is the number of the candidate's results.
-    pub candidate: Times,
-}
-
-impl Numbers {
-    /// Adds the calls on another master.
-    pub fn merge(&mut self, other: &Self) {
-        self.compared = self.compared.saturating_add(other.compared);
-        self.different = self.different.saturating_add(other.different);
-        self.dropped = self.dropped.saturating_add(other.dropped);
-        self.active.merge(other.active);
-        self.candidate.merge(other.candidate);
-    }
-}
-
-/// Durations in microseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Times {
-    pub count: u64,
-    pub mean: f64,
-    pub p99: f64,
-}
-
-impl Times {
-    /// The percentile becomes that of the slower master, unless only the other one has enough samples.
-    fn merge(&mut self, other: Self) {
-        if (other.count >= MIN_SAMPLES, other.p99) > (self.count >= MIN_SAMPLES, self.p99) {
-            self.p99 = other.p99;
-        }
-
-        let total = self.mean * as_float(self.count) + other.mean * as_float(other.count);
-        self.count = self.count.saturating_add(other.count);
-        self.mean = total / as_float(self.count.max(1));
-    }
-
-    fn of(latency: &Latency) -> Self {
-        Self { count: latency.count(), mean: latency.mean(), p99: latency.quantile(0.99) }
-    }
+fn times(latency: &Latency) -> Times {
+    Times { count: latency.count(), mean: latency.mean(), p99: latency.quantile(0.99) }
 }
 
 fn cut(text: String) -> String {

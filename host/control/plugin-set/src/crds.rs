@@ -8,14 +8,16 @@ mod merge;
 use crate::access::{self, Access, is_authorization_denial};
 use crate::set::ActivePlugin;
 use merge::SchemaConflict;
-use orlop_apimachinery::json::text;
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
-use orlop_plugin::Digest;
-use serde_json::{Value, json};
+use orlop_apimachinery::Object;
+use orlop_client::{Api, ApiClient, ApiError, DynamicApi};
+use orlop_plugin::{Digest, Manifest};
+use orlop_types::definition::{Definition, Scope};
+use orlop_types::nullable;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-pub static CRDS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
+pub use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS as CRDS;
 
 /// The annotation with the name of the `Plugin` that manages a CRD. An owner reference would delete the CRD with it.
 const OWNER: &str = "orlop.dev/plugin";
@@ -61,6 +63,57 @@ enum Cause {
     Timeout,
 }
 
+/// A CRD that keeps its unknown fields when it is written back.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Crd {
+    metadata: Metadata,
+    spec: Value,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resource_version: Option<String>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Map::is_empty")]
+    labels: Map<String, Value>,
+    #[serde(deserialize_with = "nullable")]
+    annotations: Map<String, Value>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+/// A CRD in a module.
+pub struct DeclaredCrd {
+    pub name: String,
+    pub is_namespaced: bool,
+}
+
+/// Returns the CRDs of a module, except for malformed ones, which [`Installation::run`] reports.
+pub fn declared(manifest: &Manifest) -> impl Iterator<Item = DeclaredCrd> {
+    #[derive(Deserialize)]
+    struct Summary {
+        metadata: Metadata,
+        #[serde(default)]
+        spec: Spec,
+    }
+    #[derive(Default, Deserialize)]
+    struct Spec {
+        scope: Option<Scope>,
+    }
+
+    let summaries =
+        manifest.custom_resource_definitions.iter().filter_map(|crd| Summary::deserialize(crd).ok());
+    summaries.map(|crd| DeclaredCrd {
+        name: crd.metadata.name,
+        is_namespaced: crd.spec.scope == Some(Scope::Namespaced),
+    })
+}
+
 /// What an installation may do.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Changes {
@@ -79,22 +132,28 @@ pub struct Installation<'a> {
 impl Installation<'_> {
     /// Installs all CRDs of the plugin, and stops at the first error.
     pub async fn run(&self, deadline: tokio::time::Instant) -> Result<(), CrdError> {
-        for wanted in &self.plugin.manifest().custom_resource_definitions {
-            let name = text(&wanted["metadata"]["name"]);
-            let result = tokio::time::timeout_at(deadline, self.install(name, wanted)).await;
+        for declared in &self.plugin.manifest().custom_resource_definitions {
+            let mut wanted = Crd::deserialize(declared).map_err(|error| CrdError {
+                name: "of the module".to_owned(),
+                cause: Box::new(error.into()),
+            })?;
+            wanted.metadata.annotations.insert(OWNER.to_owned(), self.plugin.object.as_str().into());
+            wanted.metadata.annotations.insert(APPLIED.to_owned(), digest(declared).into());
+
+            let result = tokio::time::timeout_at(deadline, self.install(&wanted)).await;
             if let Err(cause) = result.unwrap_or(Err(Cause::Timeout)) {
-                return Err(CrdError { name: name.to_owned(), cause: Box::new(cause) });
+                return Err(CrdError { name: wanted.metadata.name, cause: Box::new(cause) });
             }
         }
         Ok(())
     }
 
-    async fn install(&self, name: &str, wanted: &Value) -> Result<(), Cause> {
+    async fn install(&self, wanted: &Crd) -> Result<(), Cause> {
         loop {
-            let result = match self.client.get(ResourceRef::new(&CRDS, "", name)).await {
+            let result = match self.api().get(&wanted.metadata.name).await {
                 Ok(_) if self.changes == Changes::CreateOnly => Ok(()),
                 Ok(existing) => self.update(&existing, wanted).await,
-                Err(error) if error.is_not_found() => self.create(name, wanted).await,
+                Err(error) if error.is_not_found() => self.create(wanted).await,
                 Err(error) => Err(error.into()),
             };
             match result {
@@ -107,53 +166,54 @@ impl Installation<'_> {
         }
     }
 
-    async fn create(&self, name: &str, wanted: &Value) -> Result<(), Cause> {
+    async fn create(&self, wanted: &Crd) -> Result<(), Cause> {
         self.authorize("create").await?;
 
-        let mut crd = json!({
+        let name = &wanted.metadata.name;
+        let mut crd = Crd::deserialize(json!({
             "apiVersion": CRDS.api_version(),
             "kind": "CustomResourceDefinition",
             "metadata": { "name": name },
-            "spec": wanted["spec"],
-        });
-        self.set_metadata(&mut crd, wanted);
-        let at = ResourceRef::new(&CRDS, "", "");
-        match self.client.create(at, crd.to_string().into(), &WriteOptions::default()).await {
+            "spec": wanted.spec,
+        }))?;
+        crd.metadata.extend(&wanted.metadata);
+        match self.api().create(&crd).await {
             Err(error) if is_authorization_denial(&error) => {}
             result => return Ok(result.map(drop)?),
         }
 
         // RBAC can restrict only an apply to certain names. The version makes it fail if the CRD exists by now.
-        crd["metadata"]["resourceVersion"] = "1".into();
-        let options =
-            WriteOptions { field_manager: "orlop-plugin-manager".to_owned(), ..WriteOptions::default() };
-        self.client
-            .patch(ResourceRef { name, ..at }, PatchType::Apply, crd.to_string().into(), &options)
-            .await?;
+        crd.metadata.resource_version = Some("1".to_owned());
+        self.api().with_field_manager("orlop-plugin-manager").apply(name, &crd).await?;
         Ok(())
     }
 
-    async fn update(&self, existing: &Object, wanted: &Value) -> Result<(), Cause> {
-        let plugin = &self.plugin.object;
-        let is_owned = existing.annotation(OWNER).as_ref() == Some(plugin);
-        if is_owned && existing.annotation(APPLIED) == Some(digest(wanted)) {
+    async fn update(&self, existing: &Object, wanted: &Crd) -> Result<(), Cause> {
+        let is_as_wanted = |key| {
+            existing.annotation(key).map(Value::String).as_ref() == wanted.metadata.annotations.get(key)
+        };
+        let is_owned = is_as_wanted(OWNER);
+        if is_owned && is_as_wanted(APPLIED) {
             return Ok(());
         }
 
-        let mut crd: Value = existing.parse()?;
+        let mut crd: Crd = existing.parse()?;
         if !is_owned {
-            return match merge::first_missing(&crd["spec"], &wanted["spec"])? {
-                Some(path) => Err(Cause::Foreign { plugin: plugin.clone(), path }),
+            return match merge::first_missing(&crd.spec, &wanted.spec)? {
+                Some(path) => Err(Cause::Foreign { plugin: self.plugin.object.clone(), path }),
                 None => Ok(()),
             };
         }
 
         self.authorize("update").await?;
-        crd["spec"] = merge::updated(&crd["spec"], &wanted["spec"])?;
-        self.set_metadata(&mut crd, wanted);
-        let at = ResourceRef::new(&CRDS, "", existing.name());
-        self.client.update(at, crd.to_string().into(), &WriteOptions::default()).await?;
+        crd.spec = merge::updated(&crd.spec, &wanted.spec)?;
+        crd.metadata.extend(&wanted.metadata);
+        self.api().replace(existing.name(), &crd).await?;
         Ok(())
+    }
+
+    fn api(&self) -> DynamicApi<'_> {
+        Api::<Definition>::all(self.client).undecoded()
     }
 
     async fn authorize(&self, verb: &'static str) -> Result<(), Cause> {
@@ -162,18 +222,13 @@ impl Installation<'_> {
         }
         Err(Cause::Forbidden { plugin: self.plugin.object.clone(), verb })
     }
+}
 
-    /// Adds labels and annotations. A module cannot set owner references or finalizers.
-    fn set_metadata(&self, crd: &mut Value, wanted: &Value) {
-        for field in ["labels", "annotations"] {
-            for (key, value) in wanted["metadata"][field].as_object().into_iter().flatten() {
-                crd["metadata"][field][key] = value.clone();
-            }
-        }
-
-        let annotations = &mut crd["metadata"]["annotations"];
-        annotations[OWNER] = self.plugin.object.as_str().into();
-        annotations[APPLIED] = digest(wanted).into();
+impl Metadata {
+    /// Adds only labels and annotations, because a module must not set owner references or finalizers.
+    fn extend(&mut self, wanted: &Self) {
+        self.labels.extend(wanted.labels.clone());
+        self.annotations.extend(wanted.annotations.clone());
     }
 }
 

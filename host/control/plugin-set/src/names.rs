@@ -10,13 +10,13 @@ use super::object::{EmbeddedModule, StageError};
 use super::policy::{InstalledPlugin, Owners};
 use super::set::PluginSets;
 use crate::object::Builtins;
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::Delta;
 use orlop_controller_manager::Declaration;
 use orlop_plugin::manifest::admission::OptIn;
 use orlop_plugin::{Kind, Manifest};
+use orlop_plugin_api::PluginStatus;
 use parking_lot::Mutex;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -36,11 +36,9 @@ impl Names {
     }
 
     /// Returns `None` if the plugin has no active revision.
-    fn from_status(status: &Value) -> Option<Self> {
-        let plugin = status["plugin"].as_str().filter(|_| status["activeRevision"].is_u64())?;
-        let controller =
-            status["controller"].as_str().filter(|_| status["kind"] == Kind::Controller.as_str());
-        Some(Self { plugin: plugin.to_owned(), controller: controller.map(str::to_owned) })
+    fn from_status(status: &PluginStatus) -> Option<Self> {
+        let controller = status.controller.clone().filter(|_| status.kind == Kind::Controller.as_str());
+        status.active_revision.map(|_| Self { plugin: status.plugin.clone(), controller })
     }
 
     /// Returns a name that both plugins have, if any.
@@ -87,7 +85,14 @@ impl NameRegistry {
     pub fn observe(&self, delta: &Delta) {
         let Some(object) = delta.latest() else { return };
         let name = object.name();
-        let status = delta.new.as_ref().map(|new| new.value_at("status"));
+        let status = match delta.new.as_deref().map(PluginStatus::of).transpose() {
+            Ok(status) => status,
+            // It keeps the names that it had.
+            Err(error) => {
+                return tracing::warn!(error = %ErrorChain(&error), "cannot read the names of a plugin");
+            }
+        };
+
         match status.as_ref().and_then(Names::from_status) {
             Some(names) => self.recorded.lock().insert(name.to_owned(), names),
             None => self.recorded.lock().remove(name),
@@ -95,8 +100,8 @@ impl NameRegistry {
 
         let installed = status.map(|status| InstalledPlugin {
             object: name.to_owned(),
-            manifest: status["plugin"].as_str().unwrap_or_default().to_owned(),
-            kind: serde_json::from_value(status["kind"].clone()).ok(),
+            kind: Kind::ALL.into_iter().find(|kind| kind.as_str() == status.kind),
+            manifest: status.plugin,
         });
         match installed {
             Some(plugin) => self.objects.lock().insert(name.to_owned(), plugin),
@@ -184,7 +189,12 @@ pub fn check_stored<'a>(
     object: &str,
     plugins: impl IntoIterator<Item = &'a Object>,
 ) -> Result<(), StageError> {
-    let named = |plugin: &'a Object| Some((plugin.name(), Names::from_status(&plugin.value_at("status"))?));
+    let named = |plugin: &'a Object| {
+        let status = PluginStatus::of(plugin).inspect_err(
+            |error| tracing::warn!(error = %ErrorChain(error), "cannot read the names of a plugin"),
+        );
+        Some((plugin.name(), Names::from_status(&status.ok()?)?))
+    };
     let recorded: Vec<_> = plugins.into_iter().filter_map(named).collect();
     check_object_name(builtins, object, recorded.iter().map(|(other, theirs)| (*other, theirs)))
 }

@@ -22,11 +22,11 @@ use super::crds::CrdError;
 use super::interpreter::{self, InterpreterError};
 use super::policy::signature::SignatureError;
 use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
-use super::replacement::{NAME_CONFLICT, NameConflict};
+use super::replacement::NameConflict;
 use super::rollout::{Rollout, RolloutError};
 use super::selection::Selection;
 use super::set::FailurePolicy;
-use super::trial::{TRIAL_FAILED, TRIAL_INCOMPLETE, TrialError};
+use super::trial::TrialError;
 pub use embedded::EmbeddedModule;
 pub use module::Module;
 use orlop_apimachinery::{ErrorChain, Gvr, Object, names};
@@ -34,6 +34,11 @@ use orlop_config_schema::ConfigError;
 use orlop_gateway::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
+use orlop_plugin_api::ConditionReason;
+pub use orlop_plugin_api::annotations::MODULE;
+pub use orlop_plugin_api::labels::BUILTIN as BUILTIN_LABEL;
+pub use orlop_plugin_api::{AuditSpec, FinalizerPolicy};
+pub use orlop_types::resources::PLUGINS;
 pub use program::Program;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -41,31 +46,15 @@ pub use source::{FetchError, Fetched, embed_module, pack, read_module};
 pub use source::{MAX_MODULE, ModuleError, SIGNATURE, Source, unpack, unpack_text};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// `plugins.orlop.dev`
-pub static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
-
 /// The plugins embedded in the binary, as object name and module.
 pub type Builtins = &'static [(&'static str, EmbeddedModule)];
 
-/// The annotation that holds the module if `spec.source.inline` is empty. `kubectl describe` truncates annotations but
-/// prints the spec in full.
-pub const MODULE: &str = "orlop.dev/module";
-
-/// The label of the objects that the manager creates for built-in plugins.
-pub const BUILTIN_LABEL: &str = "orlop.dev/builtin";
-
-/// The reason for refusing a plugin that the manager's `Environment` excludes.
-pub const NOT_ENABLED: &str = "NotEnabled";
 /// The reason for refusing a plugin that lacks a permission.
 pub const FORBIDDEN: &str = "Forbidden";
 /// The reason for refusing a module of which a chunk does not exist.
 pub const CHUNK_MISSING: &str = "ChunkMissing";
-/// The reason of the conditions about resources that the API does not serve.
-pub const NOT_SERVED: &str = "NotServed";
 /// The reason if the cluster contradicts what a plugin declares.
 pub const INVALID_DECLARATION: &str = "InvalidDeclaration";
-/// The reason of the conditions about CRDs that cannot be installed.
-pub const INSTALL_FAILED: &str = "InstallFailed";
 /// The reason for refusing a revision that cannot be rolled out as `spec.rollout` specifies.
 pub const ROLLOUT_IMPOSSIBLE: &str = "RolloutImpossible";
 /// The reason why a Plugin is not Ready if `spec.revision` overrides a later change of its spec.
@@ -216,36 +205,38 @@ pub enum StageError {
 }
 
 impl StageError {
-    /// A CamelCase word for conditions and events.
-    pub const fn reason(&self) -> &'static str {
+    /// The reason in conditions and metrics.
+    pub fn reason(&self) -> ConditionReason {
         match self {
-            Self::Spec(_) => "InvalidSpec",
+            Self::Spec(_) => ConditionReason::InvalidSpec,
             Self::Fetch(
                 FetchError::Chunks(ChunkError::Missing(_))
                 | FetchError::Interpreter(InterpreterError::Missing(_)),
-            ) => CHUNK_MISSING,
+            ) => ConditionReason::ChunkMissing,
             Self::Fetch(FetchError::Interpreter(InterpreterError::Unavailable { .. })) => {
-                "InterpreterUnavailable"
+                ConditionReason::InterpreterUnavailable
             }
-            Self::Fetch(_) => "FetchFailed",
-            Self::Digest { .. } => "DigestMismatch",
-            Self::Signature(_) => "SignatureRefused",
-            Self::Forbidden { .. } | Self::Prerequisite(_) => FORBIDDEN,
-            Self::KindNotEnabled { .. } | Self::BuiltinNotEnabled(_) => NOT_ENABLED,
-            Self::UnknownScope(_) => NOT_SERVED,
-            Self::Declaration(_) => INVALID_DECLARATION,
-            Self::Crd(error) if error.is_forbidden() => FORBIDDEN,
-            Self::Crd(_) => INSTALL_FAILED,
-            Self::StrandedFinalizers(_) => STRANDED_FINALIZERS,
-            Self::Review(_) => "ReviewFailed",
-            Self::RevisionNotFound { .. } => "RevisionNotFound",
-            Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
-            Self::TrialFailed { .. } => TRIAL_FAILED,
-            Self::TrialIncomplete(_) => TRIAL_INCOMPLETE,
-            Self::UserPluginsDisabled | Self::NameTaken { .. } | Self::ObjectNameTaken { .. } => "NotAllowed",
-            Self::NameConflict(_) => NAME_CONFLICT,
-            Self::ManifestMismatch { .. } => "ManifestMismatch",
-            Self::Plugin(error) => error.reason(),
+            Self::Fetch(_) => ConditionReason::FetchFailed,
+            Self::Digest { .. } => ConditionReason::DigestMismatch,
+            Self::Signature(_) => ConditionReason::SignatureRefused,
+            Self::Forbidden { .. } | Self::Prerequisite(_) => ConditionReason::Forbidden,
+            Self::KindNotEnabled { .. } | Self::BuiltinNotEnabled(_) => ConditionReason::NotEnabled,
+            Self::UnknownScope(_) => ConditionReason::NotServed,
+            Self::Declaration(_) => ConditionReason::InvalidDeclaration,
+            Self::Crd(error) if error.is_forbidden() => ConditionReason::Forbidden,
+            Self::Crd(_) => ConditionReason::InstallFailed,
+            Self::StrandedFinalizers(_) => ConditionReason::StrandedFinalizers,
+            Self::Review(_) => ConditionReason::ReviewFailed,
+            Self::RevisionNotFound { .. } => ConditionReason::RevisionNotFound,
+            Self::Rollout(_) => ConditionReason::RolloutImpossible,
+            Self::TrialFailed { .. } => ConditionReason::TrialFailed,
+            Self::TrialIncomplete(_) => ConditionReason::TrialIncomplete,
+            Self::UserPluginsDisabled | Self::NameTaken { .. } | Self::ObjectNameTaken { .. } => {
+                ConditionReason::NotAllowed
+            }
+            Self::NameConflict(_) => ConditionReason::NameConflict,
+            Self::ManifestMismatch { .. } => ConditionReason::ManifestMismatch,
+            Self::Plugin(error) => error.reason().into(),
         }
     }
 
@@ -308,27 +299,6 @@ impl From<ConfigError> for StageError {
             ConfigError::Config { message } => SpecError::Field { path: "config", message }.into(),
         }
     }
-}
-
-/// `spec.audit`
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub struct AuditSpec {
-    /// The time between two audits of all objects.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub interval_seconds: Option<u64>,
-    /// Whether the plugin only reports, and is not called for requests.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub only: bool,
-}
-
-/// What becomes of a finalizer that the active revision does not handle.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FinalizerPolicy {
-    /// The host removes it, without the plugin's cleanup.
-    Remove,
-    /// Another controller handles it.
-    Keep,
 }
 
 /// `spec`
@@ -397,16 +367,15 @@ impl PluginSpec {
     /// # Errors
     /// See [`SpecError`].
     pub fn of(object: &Object) -> Result<Self, SpecError> {
-        let value = object.to_value();
-        let spec = value.get("spec").cloned().unwrap_or(Value::Null);
+        let spec = object.value_at("spec");
         let syntax = |e: serde_json::Error| SpecError::Syntax { message: hinted(e.to_string()) };
         let mut spec: Self =
             if spec.is_null() { Self::default() } else { serde_json::from_value(spec).map_err(syntax)? };
-        let module = value.pointer("/metadata/annotations").and_then(|all| all.get(MODULE)?.as_str());
-        if let (Some(inline), Some(module)) = (&mut spec.source.inline, module)
-            && inline.is_empty()
+
+        if spec.source.inline.as_ref().is_some_and(String::is_empty)
+            && let Some(module) = object.annotation(MODULE)
         {
-            module.clone_into(inline);
+            spec.source.inline = Some(module);
         }
         if let Some(program) = &mut spec.source.program
             && let Some(digest) = interpreter::name::recorded_build(object, &program.interpreter)

@@ -7,6 +7,7 @@ use orlop_apimachinery::Status;
 use orlop_controller_manager::plan::{self, InvalidWrite, Op, Write};
 use orlop_plugin::admission::{Outcome, Request, Verdict};
 use orlop_plugin::{PluginError, did_you_mean};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// A JSON patch is checked down to this depth. No built-in type is deeper.
@@ -104,17 +105,29 @@ pub fn check_patch(request: &Request, verdict: &Verdict) -> Result<(), ResultErr
 /// # Errors
 /// If it has an unknown field, or is not the Status of an error.
 pub fn check_denial(status: &[u8]) -> Result<(), ResultError> {
+    #[derive(Deserialize)]
+    struct Denial {
+        #[serde(default)]
+        details: Value,
+    }
+    #[derive(Deserialize)]
+    struct Details {
+        causes: Value,
+    }
+
     let Ok(status) = serde_json::from_slice::<Value>(status) else { return Ok(()) };
     let fields = ["apiVersion", "kind", "metadata", "status", "message", "reason", "details", "code"];
     check_fields("the status of a verdict", &status, &fields)?;
 
-    let details = &status["details"];
+    let Denial { details } = Denial::deserialize(&status).map_err(|_| ResultError::InvalidStatus)?;
     check_fields(
         "`status.details`",
-        details,
+        &details,
         &["name", "group", "kind", "uid", "causes", "retryAfterSeconds"],
     )?;
-    check_fields("`status.details.causes`", &details["causes"], &["reason", "message", "field"])?;
+    if let Ok(Details { causes }) = Details::deserialize(&details) {
+        check_fields("`status.details.causes`", &causes, &["reason", "message", "field"])?;
+    }
 
     match serde_json::from_value(status) {
         Ok(Status { code: 0 | 400..=599, .. }) => Ok(()),
@@ -127,9 +140,19 @@ pub fn check_denial(status: &[u8]) -> Result<(), ResultError> {
 /// # Errors
 /// Names the first unknown field.
 pub fn check_planner_response(response: &[u8]) -> Result<(), ResultError> {
+    #[derive(Deserialize)]
+    struct Response {
+        plan: Plan,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Plan {
+        preferred_devices: Value,
+    }
+
     let text = str::from_utf8(response).ok().filter(|text| text.contains("\"preferredDevices\""));
-    let Some(Ok(response)) = text.map(serde_json::from_str::<Value>) else { return Ok(()) };
-    check_fields("`preferredDevices`", &response["plan"]["preferredDevices"], &["group", "selector"])
+    let Some(Ok(Response { plan })) = text.map(serde_json::from_str) else { return Ok(()) };
+    check_fields("`preferredDevices`", &plan.preferred_devices, &["group", "selector"])
 }
 
 /// Checks an object, or each object of a list. A field that is null counts as absent.
@@ -159,11 +182,19 @@ fn in_body(known: Known, subresource: &str, body: &Value) -> Option<NameError> {
 
 /// Returns an object that has only what one operation of a JSON patch writes.
 fn written(operation: &Value) -> Option<Value> {
-    let path = operation["path"].as_str().filter(|path| path.matches('/').count() <= MAX_DEPTH)?;
+    #[derive(Deserialize)]
+    struct Operation {
+        path: String,
+        #[serde(default)]
+        value: Value,
+    }
+
+    let operation =
+        Operation::deserialize(operation).ok().filter(|it| it.path.matches('/').count() <= MAX_DEPTH)?;
     let wrap = |inner: Value, step: &str| {
         if step == "-" || step.parse::<usize>().is_ok() { json!([inner]) } else { json!({ step: inner }) }
     };
-    Some(path.strip_prefix('/')?.rsplit('/').fold(operation["value"].clone(), wrap))
+    Some(operation.path.strip_prefix('/')?.rsplit('/').fold(operation.value, wrap))
 }
 
 #[cfg(test)]

@@ -5,13 +5,13 @@
 
 use super::comparison::{Mode, Numbers};
 use super::object::SpecError;
+use orlop_plugin_api::ConditionReason;
+pub use orlop_plugin_api::MIN_SAMPLES;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The default number of tolerated candidate failures.
 const FAILURES: u64 = 2;
-/// The number of calls after which latencies are compared. Before that, one slow start would dominate.
-pub const MIN_SAMPLES: u64 = 20;
 
 /// `spec.rollout`
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -135,8 +135,8 @@ pub enum Outcome {
     Hold(String),
     /// The candidate moves to the next mode, or becomes active if there is none.
     Advance,
-    /// The candidate is abandoned, with a CamelCase reason and a message.
-    Abandon(&'static str, String),
+    /// The candidate is abandoned, with a reason and a message.
+    Abandon(ConditionReason, String),
 }
 
 impl Rollout {
@@ -190,12 +190,12 @@ impl Rollout {
         let max = self.maximum_failures.unwrap_or(FAILURES);
         if failures > max {
             return Outcome::Abandon(
-                "TooManyFailures",
+                ConditionReason::TooManyFailures,
                 format!("{failures} calls failed, but at most {max} may; last: {last}"),
             );
         }
         if let Some(violation) = self.too_slow(numbers) {
-            return Outcome::Abandon("TooSlow", violation);
+            return Outcome::Abandon(ConditionReason::TooSlow, violation);
         }
         let (requests, wanted, seconds) = match mode {
             Mode::Shadow => {
@@ -210,7 +210,7 @@ impl Rollout {
                         numbers.compared,
                         share * 100.0
                     );
-                    return Outcome::Abandon("TooManyDifferences", message);
+                    return Outcome::Abandon(ConditionReason::TooManyDifferences, message);
                 }
                 (numbers.compared, shadow.minimum_requests, shadow.minimum_seconds)
             }
@@ -261,7 +261,7 @@ impl Rollout {
     }
 }
 
-pub(crate) fn as_float(count: u64) -> f64 {
+fn as_float(count: u64) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^53")]
     let float = count as f64;
     float
@@ -310,20 +310,28 @@ mod tests {
         assert!(matches!(judge(&numbers(99, 0, 6), 0), Outcome::Hold(w) if w.contains("99 of 100")));
         assert!(matches!(judge(&numbers(100, 0, 4), 0), Outcome::Hold(_)));
         assert_eq!(judge(&numbers(100, 10, 5), 0), Outcome::Advance);
-        assert!(matches!(judge(&numbers(100, 11, 5), 0), Outcome::Abandon("TooManyDifferences", _)));
-        assert!(matches!(judge(&numbers(12, 11, 0), 0), Outcome::Abandon("TooManyDifferences", _)));
+        assert!(matches!(
+            judge(&numbers(100, 11, 5), 0),
+            Outcome::Abandon(ConditionReason::TooManyDifferences, _)
+        ));
+        assert!(matches!(
+            judge(&numbers(12, 11, 0), 0),
+            Outcome::Abandon(ConditionReason::TooManyDifferences, _)
+        ));
         assert!(matches!(judge(&numbers(12, 10, 0), 0), Outcome::Hold(_)), "it may still come right");
         assert!(matches!(judge(&numbers(12, 0, 0), 2), Outcome::Hold(_)));
         assert!(
-            matches!(judge(&numbers(12, 0, 0), 3), Outcome::Abandon("TooManyFailures", m) if m.contains("trapped"))
+            matches!(judge(&numbers(12, 0, 0), 3), Outcome::Abandon(ConditionReason::TooManyFailures, m) if m.contains("trapped"))
         );
         let slow = |active, candidate| Numbers { active, candidate, ..numbers(50, 0, 1) };
         let fine = slow(times(50, 100.0, 200.0), times(50, 140.0, 900.0));
         assert!(matches!(judge(&fine, 0), Outcome::Hold(_)));
         let slow_mean = slow(times(50, 100.0, 200.0), times(50, 160.0, 900.0));
-        assert!(matches!(judge(&slow_mean, 0), Outcome::Abandon("TooSlow", m) if m.contains("160 µs")));
+        assert!(
+            matches!(judge(&slow_mean, 0), Outcome::Abandon(ConditionReason::TooSlow, m) if m.contains("160 µs"))
+        );
         let slow_tail = slow(times(50, 100.0, 200.0), times(50, 100.0, 2_100.0));
-        assert!(matches!(judge(&slow_tail, 0), Outcome::Abandon("TooSlow", _)));
+        assert!(matches!(judge(&slow_tail, 0), Outcome::Abandon(ConditionReason::TooSlow, _)));
         let few = slow(times(50, 100.0, 200.0), times(19, 9_000.0, 9_000.0));
         assert!(matches!(judge(&few, 0), Outcome::Hold(_)));
     }

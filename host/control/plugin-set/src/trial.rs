@@ -25,8 +25,6 @@ pub const TRIAL_FAILED: &str = "TrialFailed";
 pub const TRIAL_INCOMPLETE: &str = "TrialIncomplete";
 /// The condition that is false if the latest trial had failures, even too few for a refusal.
 pub const INPUTS_HANDLED: &str = "InputsHandled";
-/// The reason of [`INPUTS_HANDLED`] if the failures were too few for a refusal.
-pub const FAILURES_TOLERATED: &str = "FailuresTolerated";
 
 /// The maximum number of namespaces in a sample.
 pub const MAX_NAMESPACES: usize = 32;
@@ -191,6 +189,7 @@ mod tests {
     use orlop_apimachinery::Status;
     use orlop_client::ApiError;
     use orlop_testkit::MemoryApi;
+    use orlop_types::resources::{CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
     use serde_json::{Value, json};
 
     /// Each namespace has a number of handled inputs, and then of failed ones.
@@ -240,14 +239,14 @@ mod tests {
                 "roleRef": { "kind": kind, "name": name },
                 "subjects": subjects,
             });
-            api.put(&tenants::ROLE_BINDINGS, binding).unwrap();
+            api.put(&ROLE_BINDINGS, binding).unwrap();
         };
         let bind = |namespace: &str, subjects: Value| bind_role(namespace, "ClusterRole", "edit", subjects);
 
         let role = |metadata: Value, verb: &str| json!({ "metadata": metadata, "rules": [{ "verbs": ["get", verb] }] });
-        api.put(&tenants::CLUSTER_ROLES, role(json!({ "name": "edit" }), "create")).unwrap();
-        api.put(&tenants::CLUSTER_ROLES, role(json!({ "name": "view" }), "list")).unwrap();
-        api.put(&tenants::ROLES, role(json!({ "namespace": "f", "name": "own" }), "*")).unwrap();
+        api.put(&CLUSTER_ROLES, role(json!({ "name": "edit" }), "create")).unwrap();
+        api.put(&CLUSTER_ROLES, role(json!({ "name": "view" }), "list")).unwrap();
+        api.put(&ROLES, role(json!({ "namespace": "f", "name": "own" }), "*")).unwrap();
         for namespace in ["a", "b", "c", "d", "e", "f", "default"] {
             bind_role(namespace, "ClusterRole", "view", json!([user("monitor")]));
             bind_role(namespace, "Role", "own", json!([user("monitor")]));
@@ -306,7 +305,7 @@ mod tests {
         let api = api();
         let tried = attempts(&[("default", 5, 2)]);
 
-        api.intercept(|_| Err(Status::forbidden(&tenants::ROLE_BINDINGS, "", "no role").into()));
+        api.intercept(|_| Err(Status::forbidden(&ROLE_BINDINGS, "", "no role").into()));
         assert!(!is_refused(&api, &tried).await);
         assert!(is_refused(&api, &attempts(&[("a", 5, 2), ("b", 5, 2)])).await);
 

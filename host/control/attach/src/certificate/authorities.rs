@@ -3,7 +3,7 @@
 //! Invariant: a new CA is in the bundle minutes before it signs, and the previous one stays there minutes after that.
 
 use crate::installation::NAME;
-use base64::prelude::{BASE64_STANDARD, Engine};
+use crate::secret::{self, Data};
 use jiff::{SignedDuration, Timestamp};
 use orlop_pki::{Pair, describe};
 use rcgen::{
@@ -13,7 +13,6 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use serde_json::Value;
 use std::time::SystemTime;
 
 const LIFETIME: SignedDuration = SignedDuration::from_hours(365 * 24);
@@ -45,8 +44,8 @@ impl Authorities {
     }
 
     /// Returns `None` if the `data` of the Secret has no usable CA.
-    pub(super) fn from_data(data: &Value) -> Option<Self> {
-        let text = |key: &str| String::from_utf8(BASE64_STANDARD.decode(data[key].as_str()?).ok()?).ok();
+    pub(super) fn from_data(data: &Data) -> Option<Self> {
+        let text = |key: &str| secret::text(data, key);
         let pair = |certificate, key| {
             Some(Pair { certificate: text(certificate)?, key: text(key)? }).filter(can_sign)
         };
@@ -58,14 +57,14 @@ impl Authorities {
         })
     }
 
-    pub(super) fn to_data(&self) -> Value {
+    pub(super) fn to_data(&self) -> Data {
         let created = self.created.to_string();
         let mut data =
             vec![("ca.crt", &self.current.certificate), ("ca.key", &self.current.key), ("created", &created)];
         if let Some(previous) = &self.previous {
             data.extend([("previous.crt", &previous.certificate), ("previous.key", &previous.key)]);
         }
-        data.into_iter().map(|(key, text)| (key, BASE64_STANDARD.encode(text))).collect()
+        secret::to_data(data.into_iter().map(|(key, text)| (key, text.as_str())))
     }
 
     /// Whether the CA must be replaced.
@@ -148,7 +147,7 @@ mod tests {
         assert!(new.previous.is_none());
 
         let mut data = new.to_data();
-        data["ca.key"] = old.to_data()["ca.key"].take();
+        data.extend(old.to_data().remove_entry("ca.key"));
         assert!(Authorities::from_data(&data).is_none());
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! Invariant: kube-apiserver keeps every field that Orlop's API server would keep.
 
-use crate::installation::CRDS;
 use orlop_apimachinery::schema::openapi::{self, Dialect, Docs};
 use orlop_registry::{Column, Resource};
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 use serde_json::{Map, Value, json};
 
 /// Returns the CRD with this name, or `None` if the registry lacks its type.
@@ -16,29 +16,25 @@ pub(crate) fn definition(name: &str) -> Option<Value> {
     let fields = row.strategy.selectable_fields().iter();
     let fields: Vec<_> = fields.map(|field| json!({ "jsonPath": format!(".{}", field.name) })).collect();
 
-    let mut version = json!({
+    let version = json!({
         "name": row.gvr.version,
         "served": true,
         "storage": true,
         "schema": { "openAPIV3Schema": schema(row)? },
         "additionalPrinterColumns": columns.collect::<Value>(),
+        "selectableFields": (!fields.is_empty()).then_some(fields),
+        "subresources": row.subresource("status").map(|_| json!({ "status": {} })),
     });
-    if !fields.is_empty() {
-        version["selectableFields"] = fields.into();
-    }
-    if row.subresource("status").is_some() {
-        version["subresources"] = json!({ "status": {} });
-    }
 
     Some(json!({
-        "apiVersion": CRDS.api_version(),
+        "apiVersion": CUSTOM_RESOURCE_DEFINITIONS.api_version(),
         "kind": "CustomResourceDefinition",
         "metadata": { "name": name },
         "spec": {
             "group": group,
             "scope": if row.namespaced { "Namespaced" } else { "Cluster" },
             "names": { "plural": plural, "kind": row.kind },
-            "versions": [version],
+            "versions": [crate::without_nulls(version)],
         },
     }))
 }

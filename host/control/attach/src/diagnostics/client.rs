@@ -1,17 +1,18 @@
 //! Finds the replicas and connects to them, with the permissions of a command's user.
 
-use super::tokens::{self, CA_KEY, SECRET_RESOURCE};
+use super::tokens::{self, CA_KEY};
 use super::{PREFIX, Purpose, TOKEN_HEADER};
 use crate::installation::{DEFAULT_NAMESPACE, DiscoverError, Installation, NAME};
 use crate::replicas::{self, Replica};
+use crate::secret;
 use bytes::Bytes;
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{AsyncBufReadExt, StreamExt, TryStreamExt};
 use http::{HeaderMap, HeaderValue, Method};
 use orlop_apimachinery::Reason;
-use orlop_client::{ApiClient, ApiError, HttpsClient, HttpsConfig, ResourceRef};
+use orlop_client::{ApiError, HttpsClient, HttpsConfig};
 use orlop_plugin_set::monitor::peers::Lines;
-use orlop_plugin_set::object::PLUGINS;
+use orlop_types::resources::PLUGINS;
 use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::io;
@@ -83,13 +84,13 @@ impl Client {
             return Err(DiagnosticsError::NoReplica { namespace });
         }
 
-        let secret = cluster.get(ResourceRef::new(&SECRET_RESOURCE, &namespace, name)).await;
-        let secret = secret.map_err(classify)?.to_value();
-        let token = tokens::token_of(&secret).and_then(|token| HeaderValue::try_from(token).ok());
+        let stored = secret::api(cluster, &namespace).get(name).await;
+        let data = stored.and_then(|stored| secret::data(&stored)).map_err(classify)?;
+        let token = tokens::token_of(&data).and_then(|token| HeaderValue::try_from(token).ok());
         let mut token = token.ok_or(DiagnosticsError::NoToken { name })?;
         token.set_sensitive(true);
 
-        let ca = tokens::entry(&secret, CA_KEY).unwrap_or_default();
+        let ca = secret::text(&data, CA_KEY).unwrap_or_default();
         Ok(Self { cluster: cluster.clone(), namespace, purpose, token, ca, replicas })
     }
 

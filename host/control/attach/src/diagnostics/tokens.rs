@@ -4,20 +4,18 @@
 
 use super::Purpose;
 use crate::certificate::Certificate;
-use crate::installation::NAME;
+use crate::secret::{self, Data};
 use crate::webhook::notify_changes;
-use base64::prelude::{BASE64_STANDARD, Engine};
-use orlop_apimachinery::{ErrorChain, Gvr, Reason};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_apimachinery::{ErrorChain, Reason};
+use orlop_client::{ApiClient, ApiError, DynamicApi};
+use orlop_types::resources::SECRETS;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-pub(super) static SECRET_RESOURCE: Gvr = Gvr::new("", "v1", "secrets");
 pub(super) const CA_KEY: &str = "ca.crt";
 const TOKEN_KEY: &str = "token";
 const TOKEN_BYTES: usize = 32;
@@ -74,14 +72,13 @@ impl Token {
         certificate: Certificate,
     ) {
         let name = purpose.secret();
-        let at = ResourceRef::new(&SECRET_RESOURCE, &namespace, name);
+        let secrets = secret::api(&*client, &namespace);
         let changed = Arc::new(Notify::new());
-        let (_, watching) =
-            notify_changes(client.clone(), &SECRET_RESOURCE, &namespace, name, changed.clone());
+        let (_, watching) = notify_changes(client.clone(), &SECRETS, &namespace, name, changed.clone());
 
         let reconciling = async {
             loop {
-                let delay = match self.reconcile(&*client, at, &certificate.bundle()).await {
+                let delay = match self.reconcile(secrets, name, &certificate.bundle()).await {
                     Ok(()) => RESYNC,
                     // Another replica was first.
                     Err(error) if error.is_conflict() || error.is(Reason::AlreadyExists) => Duration::ZERO,
@@ -101,25 +98,20 @@ impl Token {
         }
     }
 
-    async fn reconcile(&self, client: &dyn ApiClient, at: ResourceRef<'_>, ca: &str) -> Result<(), ApiError> {
-        let secret = client.get(at).await.map(|secret| secret.to_value());
-        let stored = secret.as_ref().ok().and_then(token_of);
+    async fn reconcile(&self, secrets: DynamicApi<'_>, name: &str, ca: &str) -> Result<(), ApiError> {
+        let reading = async {
+            let existing = secrets.get_opt(name).await?;
+            let data = existing.as_deref().map(secret::data).transpose()?;
+            Ok::<_, ApiError>((existing, data))
+        };
+        let (existing, data) = reading.await.inspect_err(|_| self.set(None))?;
+        let stored = data.as_ref().and_then(token_of);
         self.set(stored.as_deref());
 
         let token = stored.unwrap_or_else(|| hex::encode(rand::random::<[u8; TOKEN_BYTES]>()));
-        let data = json!({ TOKEN_KEY: BASE64_STANDARD.encode(&token), CA_KEY: BASE64_STANDARD.encode(ca) });
-        let options = WriteOptions { field_manager: NAME.to_owned(), ..WriteOptions::default() };
-        match secret {
-            Ok(secret) if secret["data"] == data => {}
-            Ok(mut secret) => {
-                secret["data"] = data;
-                client.update(at, secret.to_string().into(), &options).await?;
-            }
-            Err(error) if error.is_not_found() => {
-                let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": at.name }, "data": data });
-                client.create(at, secret.to_string().into(), &options).await?;
-            }
-            Err(error) => return Err(error),
+        let wanted = secret::to_data([(TOKEN_KEY, token.as_str()), (CA_KEY, ca)]);
+        if data.as_ref() != Some(&wanted) {
+            secret::write(secrets, name, existing.as_deref(), &wanted).await?;
         }
 
         self.set(Some(&token));
@@ -127,14 +119,10 @@ impl Token {
     }
 }
 
-/// Returns the text under a key of a Secret.
-pub(super) fn entry(secret: &Value, key: &str) -> Option<String> {
-    String::from_utf8(BASE64_STANDARD.decode(secret["data"][key].as_str()?).ok()?).ok()
-}
-
 /// Returns a Secret's token, if it has the form of a generated one.
-pub(super) fn token_of(secret: &Value) -> Option<String> {
-    entry(secret, TOKEN_KEY).filter(|token| hex::decode(token).is_ok_and(|bytes| bytes.len() == TOKEN_BYTES))
+pub(super) fn token_of(data: &Data) -> Option<String> {
+    secret::text(data, TOKEN_KEY)
+        .filter(|token| hex::decode(token).is_ok_and(|bytes| bytes.len() == TOKEN_BYTES))
 }
 
 #[cfg(test)]
@@ -160,8 +148,8 @@ mod tests {
 
     #[test]
     fn an_empty_or_short_token_is_invalid() {
-        let parse = |token: &str| token_of(&json!({ "data": { "token": BASE64_STANDARD.encode(token) } }));
-        assert_eq!([parse(""), parse("abcd"), token_of(&json!({}))], [None, None, None]);
+        let parse = |token: &str| token_of(&secret::to_data([("token", token)]));
+        assert_eq!([parse(""), parse("abcd"), token_of(&Data::new())], [None, None, None]);
         assert!(parse(&"ab".repeat(TOKEN_BYTES)).is_some());
     }
 }

@@ -3,14 +3,16 @@
 use super::GrantsError;
 use super::rules::{MAX_ACTIONS, Rules};
 use crate::identity::{finalizers_group, grants_group};
-use crate::installation::CRDS;
+use crate::rbac::RbacObject;
 use orlop_apimachinery::UserInfo;
-use orlop_apimachinery::json::text;
 use orlop_apimachinery::user::GROUP_PLUGINS;
 use orlop_plugin::{Kind, Manifest};
-use orlop_plugin_manager::finalizers::{self, Namespaces};
+use orlop_plugin_api::Namespaces;
+use orlop_plugin_manager::finalizers;
 use orlop_plugin_set::access::{Requests, Watched, grants};
+use orlop_plugin_set::crds;
 use orlop_plugin_set::object::PluginSpec;
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,7 +81,7 @@ impl PluginRoles {
             self.namespaces = None;
         }
         if is_scheduler_client || manifest.kind == Kind::Controller {
-            self.plugin.add_rules(&json!(requests.granted));
+            self.plugin.add_rules(&requests.granted);
             self.plugin.add(&["create", "patch", "update"], "", "events", None);
 
             self.host.add(&["impersonate"], "", "users", Some(&UserInfo::plugin(&self.name).name));
@@ -88,7 +90,7 @@ impl PluginRoles {
         }
 
         if self.namespaces.is_some() && !requests.finalizing.is_empty() {
-            self.finalizing.add_rules(&json!(requests.finalizing));
+            self.finalizing.add_rules(&requests.finalizing);
             self.optional.add(&["impersonate"], "", "groups", Some(&finalizers_group(&self.name)));
             self.optional.add(&["get"], "", "namespaces", None);
         }
@@ -102,14 +104,14 @@ impl PluginRoles {
             }
         }
 
-        for crd in &manifest.custom_resource_definitions {
-            self.add_crd(text(&crd["metadata"]["name"]));
+        for crd in crds::declared(manifest) {
+            self.add_crd(&crd.name);
         }
         if let Some(mut audited) = requests.audit {
             for rule in &mut audited {
                 rule.verbs.push("get".to_owned());
             }
-            self.optional.add_rules(&json!(audited));
+            self.optional.add_rules(&audited);
 
             for reports in ["policyreports", "clusterpolicyreports"] {
                 self.optional.add(
@@ -129,7 +131,12 @@ impl PluginRoles {
     }
 
     fn add_crd(&mut self, name: &str) {
-        self.optional.add(&["create", "patch", "update"], &CRDS.group, &CRDS.resource, Some(name));
+        self.optional.add(
+            &["create", "patch", "update"],
+            &CUSTOM_RESOURCE_DEFINITIONS.group,
+            &CUSTOM_RESOURCE_DEFINITIONS.resource,
+            Some(name),
+        );
     }
 
     /// Whether the plugin needs no RBAC objects.
@@ -161,6 +168,10 @@ impl PluginRoles {
     /// Returns the objects, each role before its bindings. Those that let the host start a new plugin are last.
     #[must_use]
     pub fn objects(&self, host_user: &str) -> Vec<Value> {
+        self.rbac_objects(host_user).iter().map(|object| json!(object)).collect()
+    }
+
+    pub(super) fn rbac_objects(&self, host_user: &str) -> Vec<RbacObject> {
         let group = |name: &str| json!({ "apiGroup": GROUP, "kind": "Group", "name": name });
         let finalizers = finalizers_group(&self.name);
         let user = json!({ "apiGroup": GROUP, "kind": "User", "name": host_user });
@@ -186,38 +197,26 @@ impl PluginRoles {
     }
 }
 
-fn bound_role(name: &str, namespace: &str, rules: &Rules, subject: &Value, scopes: &[&str]) -> Vec<Value> {
+fn bound_role(
+    name: &str,
+    namespace: &str,
+    rules: &Rules,
+    subject: &Value,
+    scopes: &[&str],
+) -> Vec<RbacObject> {
     if rules.0.is_empty() {
         return Vec::new();
     }
 
-    let mut role = object("Role", namespace, name);
-    role["rules"] = rules.to_value();
-    let reference = json!({ "apiGroup": GROUP, "kind": role["kind"], "name": name });
-
-    let bindings = scopes.iter().map(|namespace| {
-        let mut binding = object("RoleBinding", namespace, name);
-        binding["roleRef"] = reference.clone();
-        binding["subjects"] = json!([subject]);
-        binding
-    });
-    std::iter::once(role).chain(bindings).collect()
-}
-
-fn object(kind: &str, namespace: &str, name: &str) -> Value {
-    let mut object =
-        json!({ "apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": { "name": name } });
-    if namespace.is_empty() {
-        object["kind"] = format!("Cluster{kind}").into();
-    } else {
-        object["metadata"]["namespace"] = namespace.into();
-    }
-    object
+    let role = RbacObject::role(namespace, name, rules.to_value());
+    let bindings = scopes.iter().map(|namespace| role.binding(namespace, subject));
+    std::iter::once(role.clone()).chain(bindings).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_apimachinery::json::text;
 
     fn objects(spec: Value) -> Vec<Value> {
         let manifest = json!({

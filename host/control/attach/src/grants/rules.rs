@@ -1,6 +1,6 @@
 //! RBAC rules as a set of single permissions, which can be merged and reviewed.
 
-use orlop_apimachinery::json::{items, text};
+use orlop_plugin::manifest::Permission;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -43,17 +43,16 @@ impl Rules {
     }
 
     /// Adds the `rules` of a role. It stops once there are more than [`MAX_ACTIONS`].
-    pub(super) fn add_rules(&mut self, rules: &Value) {
-        for rule in items(rules) {
-            let field = |name: &str| items(&rule[name]).map(text).collect::<BTreeSet<_>>();
-            let verbs = Vec::from_iter(field("verbs"));
-            let resources = field("resources");
-            let mut names: Vec<_> = field("resourceNames").into_iter().map(Some).collect();
+    pub(super) fn add_rules(&mut self, rules: &[Permission]) {
+        for rule in rules {
+            let verbs = Vec::from_iter(distinct(&rule.verbs));
+            let resources = distinct(&rule.resources);
+            let mut names: Vec<_> = distinct(&rule.resource_names).into_iter().map(Some).collect();
             if names.is_empty() {
                 names.push(None);
             }
 
-            for group in field("apiGroups") {
+            for group in distinct(&rule.api_groups) {
                 for resource in &resources {
                     for name in &names {
                         if self.0.len() > MAX_ACTIONS {
@@ -74,12 +73,15 @@ impl Rules {
         }
 
         let rules = verbs.into_iter().map(|((group, resource, name), verbs)| {
-            let mut rule = json!({ "apiGroups": [group], "resources": [resource], "verbs": verbs });
-            if let Some(name) = name {
-                rule["resourceNames"] = json!([name]);
+            match name {
+                Some(name) => json!({ "apiGroups": [group], "resources": [resource], "verbs": verbs, "resourceNames": [name] }),
+                None => json!({ "apiGroups": [group], "resources": [resource], "verbs": verbs }),
             }
-            rule
         });
         rules.collect()
     }
+}
+
+fn distinct(values: &[String]) -> BTreeSet<&str> {
+    values.iter().map(String::as_str).collect()
 }

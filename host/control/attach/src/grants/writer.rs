@@ -3,24 +3,23 @@
 //! Invariant: an object that no Plugin of this name owns is never changed, deleted or bound.
 
 use super::GrantsError;
-use super::roles::{GROUP, PluginRoles, SECRETS_NAMESPACE};
+use super::roles::{PluginRoles, SECRETS_NAMESPACE};
 use super::rules::{MAX_ACTIONS, Rules};
 use crate::identity::finalizers_group;
 use crate::installation::NAME;
-use orlop_apimachinery::json::text;
+use crate::rbac::{Content, RbacObject};
 use orlop_apimachinery::{Gvr, Object, Reason};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, ResourceRef, WriteOptions};
-use orlop_plugin_set::object::PLUGINS;
-use serde_json::{Value, json};
+use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, DynamicApi, ListOptions};
+use orlop_plugin::manifest::Permission;
+use orlop_types::DecodeError;
+use orlop_types::meta::v1::OwnerReference;
+use orlop_types::prelude::*;
+use orlop_types::rbac::v1::{ClusterRole, Role};
+use orlop_types::resources::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, PLUGINS, ROLE_BINDINGS, ROLES};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) static RESOURCES: [Gvr; 4] = [
-    Gvr::new(GROUP, "v1", "clusterrolebindings"),
-    Gvr::new(GROUP, "v1", "rolebindings"),
-    Gvr::new(GROUP, "v1", "clusterroles"),
-    Gvr::new(GROUP, "v1", "roles"),
-];
+pub(crate) static RESOURCES: [&Gvr; 4] = [&CLUSTER_ROLE_BINDINGS, &ROLE_BINDINGS, &CLUSTER_ROLES, &ROLES];
 
 /// The label of the objects, whose value is [`NAME`].
 pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -66,14 +65,8 @@ impl ObjectId {
         Self { gvr: gvr.clone(), namespace: namespace.to_owned(), name: name.to_owned() }
     }
 
-    fn from_value(object: &Value) -> Self {
-        let resource = format!("{}s", text(&object["kind"]).to_lowercase());
-        let gvr = Gvr::from_api_version(text(&object["apiVersion"]), &resource);
-        Self::new(&gvr, text(&object["metadata"]["namespace"]), text(&object["metadata"]["name"]))
-    }
-
-    pub(crate) fn at(&self) -> ResourceRef<'_> {
-        ResourceRef::new(&self.gvr, &self.namespace, &self.name)
+    pub(crate) fn api<'a>(&'a self, client: &'a dyn ApiClient) -> DynamicApi<'a> {
+        Api::dynamic(client, &self.gvr, &self.namespace).with_field_manager(NAME)
     }
 
     fn error(&self, source: ApiError) -> GrantsError {
@@ -132,8 +125,8 @@ impl Writer<'_> {
             existing.retain(|id, _| id.name != reads_role || roles.reads.contains_key(&id.namespace));
         }
 
-        for wanted in roles.objects(self.host_user) {
-            let id = ObjectId::from_value(&wanted);
+        for wanted in roles.rbac_objects(self.host_user) {
+            let id = ObjectId::new(wanted.resource, wanted.metadata.namespace(), wanted.metadata.name());
             match self.put(&id, wanted, existing.remove(&id)).await {
                 Ok(change) => changes.written.extend(change.map(|change| format!("{id} {change}"))),
                 Err(error)
@@ -162,18 +155,13 @@ impl Writer<'_> {
             (roles.reads_role(), ""),
             (roles.host_role(), SECRETS_NAMESPACE),
         ] {
-            for gvr in &RESOURCES {
+            for gvr in RESOURCES {
                 let namespace = if gvr.resource.starts_with("cluster") { "" } else { namespace };
-                let options = ListOptions {
-                    namespace: namespace.to_owned(),
-                    field_selector: format!("metadata.name={name}"),
-                    ..ListOptions::default()
-                };
+                let options = ListOptions::fields(format!("metadata.name={name}"));
 
-                let list = self.client.list(gvr, &options).await;
+                let list = Api::dynamic(self.client, gvr, namespace).list_matching(&options).await;
                 let list = list.map_err(|error| ObjectId::new(gvr, namespace, &name).error(error))?;
-                found
-                    .extend(list.items.into_iter().map(|it| (ObjectId::new(gvr, it.namespace(), &name), it)));
+                found.extend(list.into_iter().map(|it| (ObjectId::new(gvr, it.namespace(), &name), it)));
             }
         }
         Ok(found)
@@ -186,10 +174,9 @@ impl Writer<'_> {
         name: &str,
         rules: &mut Rules,
     ) -> Result<(), GrantsError> {
-        let resource = if namespace.is_empty() { "clusterroles" } else { "roles" };
-        let role = existing.get(&ObjectId::new(&Gvr::new(GROUP, "v1", resource), namespace, name));
-        if let Some(role) = role.filter(|role| owner(role) == Some(self.plugin.uid())) {
-            rules.add_rules(&role.value_at("rules"));
+        let id = ObjectId::new(if namespace.is_empty() { &CLUSTER_ROLES } else { &ROLES }, namespace, name);
+        if let Some(role) = existing.get(&id).filter(|role| owner(role) == Some(self.plugin.uid())) {
+            rules.add_rules(&permissions(role).map_err(|error| id.error(error.into()))?);
         }
         if rules.0.len() > MAX_ACTIONS { Err(GrantsError::TooMany) } else { Ok(()) }
     }
@@ -198,28 +185,28 @@ impl Writer<'_> {
     async fn put(
         &self,
         id: &ObjectId,
-        mut wanted: Value,
+        mut wanted: RbacObject,
         existing: Option<Arc<Object>>,
     ) -> Result<Option<&'static str>, GrantsError> {
-        let options = WriteOptions { field_manager: NAME.to_owned(), ..WriteOptions::default() };
-        wanted["metadata"]["labels"] = json!({ MANAGED_BY: NAME });
-        wanted["metadata"]["ownerReferences"] = json!([{
-            "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "name": self.plugin.name(), "uid": self.plugin.uid(),
+        wanted.metadata.labels = Some([(MANAGED_BY.to_owned(), NAME.to_owned())].into());
+        wanted.metadata.owner_references = Some(vec![OwnerReference {
+            api_version: PLUGINS.api_version(),
+            kind: "Plugin".to_owned(),
+            name: self.plugin.name().to_owned(),
+            uid: self.plugin.uid().to_owned(),
+            ..OwnerReference::default()
         }]);
 
         if let Some(existing) = existing {
             let uid = owner(&existing).ok_or_else(|| GrantsError::Foreign(id.to_string()))?;
             if uid == self.plugin.uid() {
-                if ["rules", "roleRef", "subjects"]
-                    .iter()
-                    .all(|field| existing.value_at(field) == wanted[field])
-                {
+                if existing.parse::<Content>().is_ok_and(|content| content == wanted.content) {
                     return Ok(None);
                 }
 
                 // Other labels are dropped, because they could aggregate the new rules into another role.
-                wanted["metadata"]["resourceVersion"] = existing.meta().resource_version.to_string().into();
-                let updated = self.client.update(id.at(), wanted.to_string().into(), &options).await;
+                wanted.metadata.resource_version = Some(existing.meta().resource_version.to_string());
+                let updated = id.api(self.client).replace(&id.name, &wanted).await;
                 return updated.map(|_| Some("configured")).map_err(|error| id.error(error));
             }
 
@@ -227,17 +214,31 @@ impl Writer<'_> {
             self.delete(id, &existing).await?;
         }
 
-        let created = self.client.create(id.at(), wanted.to_string().into(), &options).await;
+        let created = id.api(self.client).create(&wanted).await;
         created.map(|_| Some("created")).map_err(|error| id.error(error))
     }
 
     async fn delete(&self, id: &ObjectId, object: &Object) -> Result<(), GrantsError> {
-        let options = DeleteOptions { uid: object.uid().to_owned(), ..DeleteOptions::default() };
-        match self.client.delete(id.at(), &options).await {
-            Err(error) if !error.is_not_found() => Err(id.error(error)),
-            _ => Ok(()),
-        }
+        let deleted = id.api(self.client).delete_with(&id.name, &DeleteOptions::if_uid(object.uid())).await;
+        deleted.map(drop).map_err(|error| id.error(error))
     }
+}
+
+/// Returns the rules of a Role or a ClusterRole.
+fn permissions(role: &Object) -> Result<Vec<Permission>, DecodeError> {
+    let rules = if role.namespace().is_empty() {
+        ClusterRole::decode(role)?.rules
+    } else {
+        Role::decode(role)?.rules
+    };
+    let permissions = rules.into_iter().flatten().map(|rule| Permission {
+        api_groups: rule.api_groups.unwrap_or_default(),
+        resources: rule.resources.unwrap_or_default(),
+        verbs: rule.verbs,
+        resource_names: rule.resource_names.unwrap_or_default(),
+        namespace: String::new(),
+    });
+    Ok(permissions.collect())
 }
 
 fn is_race(error: &GrantsError) -> bool {

@@ -1,19 +1,20 @@
 //! Asks the API server what the author of one write may do, with a bounded number of SubjectAccessReviews.
 
-use super::{GROUP, unchecked};
+use super::unchecked;
 use async_trait::async_trait;
 use futures::future::try_join_all;
-use orlop_apimachinery::{Gvr, Status};
+use orlop_apimachinery::Status;
 use orlop_auth::authz::{Attributes, Rule, describe, missing_within_limits};
 use orlop_client::admission::AdmissionRequest;
-use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient};
+use orlop_plugin_api::PluginRevision;
 use orlop_rest::builtin::plugin_grants::Author;
+use orlop_types::authorization::v1::SubjectAccessReview;
+use orlop_types::prelude::*;
+use orlop_types::resources::PLUGIN_REVISIONS;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::HashMap;
-
-static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
-static REVISIONS: Gvr = Gvr::new(GROUP, "v1", "pluginrevisions");
 
 const MAX_REVIEWS: usize = 2000;
 const CONCURRENT_REVIEWS: usize = 16;
@@ -124,20 +125,17 @@ impl Author for ReviewedAuthor<'_> {
             json!({ "user": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra });
         json_patch::merge(&mut spec, &subject);
         let review =
-            json!({ "apiVersion": REVIEWS.api_version(), "kind": "SubjectAccessReview", "spec": spec });
-        let at = ResourceRef::new(&REVIEWS, "", "");
-        let review = self.client.create(at, review.to_string().into(), &WriteOptions::default()).await;
+            json!({ "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec });
+        let review = Api::<SubjectAccessReview>::all(self.client).review(&review).await;
 
-        let is_allowed = review.map_err(unchecked)?.value_at("status")["allowed"] == true;
+        let is_allowed = review.map_err(unchecked)?.status().allowed;
         self.decisions.lock().insert(key, is_allowed);
         Ok(is_allowed)
     }
 
     async fn revision(&self, name: &str) -> Result<Value, Status> {
-        match self.client.get(ResourceRef::new(&REVISIONS, "", name)).await {
-            Ok(revision) => Ok(revision.to_value()),
-            Err(error) if error.is_not_found() => Err(Status::not_found(&REVISIONS, name)),
-            Err(error) => Err(unchecked(error)),
-        }
+        let revision =
+            Api::<PluginRevision>::all(self.client).undecoded().get_opt(name).await.map_err(unchecked)?;
+        revision.map(|revision| revision.to_value()).ok_or_else(|| Status::not_found(&PLUGIN_REVISIONS, name))
     }
 }

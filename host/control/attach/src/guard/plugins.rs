@@ -1,15 +1,58 @@
 //! What the author of a Plugin must hold: what Orlop's API server requires, and whatever a plugin can do without grants.
 
 use super::author::ReviewedAuthor;
-use super::{adds_item, bindings};
-use orlop_apimachinery::json::{list, text};
+use super::{bindings, unchecked};
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Reason, Status};
 use orlop_auth::authz::Rule;
+use orlop_plugin_api::StoredSource;
 use orlop_plugin_set::object::PluginSpec;
 use orlop_rest::builtin::plugin_grants::{Author, PluginWrite, namespaces};
+use orlop_types::nullable;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::BTreeSet;
+
+/// The fields of a Plugin or a PluginRevision that the guard decides by. Unlike [`orlop_plugin_api::Plugin`], it keeps
+/// every field of the lists that it compares, and fails on a status that it cannot read.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Guarded {
+    #[serde(deserialize_with = "nullable")]
+    spec: GuardedSpec,
+    #[serde(deserialize_with = "nullable")]
+    status: GuardedStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct GuardedSpec {
+    kind: Option<String>,
+    #[serde(deserialize_with = "nullable")]
+    source: StoredSource,
+    namespaces: Option<Vec<String>>,
+    endpoints: Value,
+    grants: Value,
+    audit: Option<IgnoredAny>,
+    revision: Option<i64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct GuardedStatus {
+    active_revision: Option<i64>,
+    candidate_revision: Option<i64>,
+    standby_revision: Option<i64>,
+    #[serde(deserialize_with = "nullable")]
+    active_history: Vec<i64>,
+}
+
+impl Guarded {
+    fn read(object: &Value) -> Result<Self, Status> {
+        Self::deserialize(object).map_err(unchecked)
+    }
+}
 
 pub(super) async fn check(
     author: &ReviewedAuthor<'_>,
@@ -22,20 +65,23 @@ pub(super) async fn check(
     }
 
     check_syntax(&new["spec"])?;
-    if let Some(action) = restricted_action(new, old) {
+    let after = Guarded::read(new)?;
+    let before = old.map(Guarded::read).transpose()?.unwrap_or_default();
+    if let Some(action) = restricted_action(&after.spec, &before.spec) {
         return Err(author.needs_administrator(action));
     }
-    check_kind(author, text(&new["spec"]["kind"])).await?;
+    let kind = after.spec.kind.as_deref().unwrap_or_default();
+    check_kind(author, kind).await?;
     write.check().await?;
 
     // The host may be loading the previous spec right now.
     if let Some(old) = old {
         check_earlier(author, write, old, "its previous spec").await?;
     }
-    check_revisions(author, write).await?;
+    check_revisions(author, write, after.spec.revision, &before.status).await?;
 
     let confined = namespaces(new)?;
-    if new["spec"]["kind"] != "admission" {
+    if kind != "admission" {
         let events = [rule(&["create", "patch", "update"], "", &["events"])];
         for namespace in confined.as_deref().unwrap_or(&[""]) {
             author.require(&events, namespace, "a plugin can write Events without a grant").await?;
@@ -46,41 +92,36 @@ pub(super) async fn check(
 
 /// Rejects a spec that the host could read differently than the guard.
 fn check_syntax(spec: &Value) -> Result<(), Status> {
-    PluginSpec::deserialize(spec).map_err(|error| Status::bad_request(format!("invalid spec: {error}")))?;
+    let invalid = |error| Status::bad_request(format!("invalid spec: {error}"));
+    PluginSpec::deserialize(spec).map_err(invalid)?;
 
     // serde also accepts a list for a struct, in the order of its fields.
-    if !list(&spec["grants"]).iter().all(Value::is_object) {
+    if !list(&GuardedSpec::deserialize(spec).map_err(invalid)?.grants).iter().all(Value::is_object) {
         return Err(Status::bad_request("spec.grants must be a list of rules as in a ClusterRole"));
     }
     Ok(())
 }
 
 /// Describes the part of a write that no permission corresponds to.
-fn restricted_action(new: &Value, old: Option<&Value>) -> Option<&'static str> {
-    let spec = &new["spec"];
-    let before = old.map_or(&Value::Null, |old| &old["spec"]);
-    let sets = |field: &str| spec["source"].get(field).is_some_and(|value| *value != before["source"][field]);
-    let is_delegated = before["namespaces"].is_array() && spec["namespaces"].is_array();
+fn restricted_action(spec: &GuardedSpec, before: &GuardedSpec) -> Option<&'static str> {
+    let is_delegated = before.namespaces.is_some() && spec.namespaces.is_some();
+    let endpoints = list(&spec.endpoints);
 
-    if is_builtin(spec) || is_builtin(before) {
+    if spec.source.builtin.is_some() || before.source.builtin.is_some() {
         Some("write a built-in plugin, which acts as Orlop itself")
-    } else if sets("file") {
+    } else if spec.source.file.is_some() && spec.source.file != before.source.file {
         Some("set spec.source.file, which reads Orlop's files")
-    } else if sets("image") {
+    } else if spec.source.image.is_some() && spec.source.image != before.source.image {
         Some("set spec.source.image, which uses Orlop's network access; upload the module instead")
-    } else if adds_item(new, old, "/spec/endpoints") {
+    } else if endpoints.iter().any(|endpoint| !list(&before.endpoints).contains(endpoint)) {
         Some("add or change spec.endpoints, which use Orlop's network access and Secrets")
-    } else if !list(&spec["endpoints"]).is_empty() && !is_delegated {
+    } else if !endpoints.is_empty() && !is_delegated {
         Some("change a plugin that has spec.endpoints and is not confined to namespaces")
-    } else if !spec["audit"].is_null() && before["audit"].is_null() {
+    } else if spec.audit.is_some() && before.audit.is_none() {
         Some("set spec.audit, which writes PolicyReports as Orlop itself")
     } else {
         None
     }
-}
-
-fn is_builtin(spec: &Value) -> bool {
-    !spec["source"]["builtin"].is_null()
 }
 
 /// Checks the permissions that are equivalent to a plugin of this kind. Staging refuses a module of another kind.
@@ -109,22 +150,21 @@ pub(super) async fn check_kind(author: &ReviewedAuthor<'_>, kind: &str) -> Resul
 
 /// Checks every revision that can run after the write. A canary shares the grants of the active revision, and a failing
 /// module brings back an earlier one.
-async fn check_revisions(author: &ReviewedAuthor<'_>, write: PluginWrite<'_>) -> Result<(), Status> {
-    let status = write.old.map_or(&Value::Null, |old| &old["status"]);
-    let loaded = [
-        &write.new["spec"]["revision"],
-        &status["activeRevision"],
-        &status["candidateRevision"],
-        &status["standbyRevision"],
-    ];
-    let all = loaded.into_iter().chain(list(&status["activeHistory"]));
-    let numbers: BTreeSet<u64> = all.filter_map(Value::as_u64).filter(|number| *number > 0).collect();
+async fn check_revisions(
+    author: &ReviewedAuthor<'_>,
+    write: PluginWrite<'_>,
+    pinned: Option<i64>,
+    status: &GuardedStatus,
+) -> Result<(), Status> {
+    let loaded = [pinned, status.active_revision, status.candidate_revision, status.standby_revision];
+    let all = loaded.iter().flatten().chain(&status.active_history);
+    let numbers: BTreeSet<i64> = all.copied().filter(|number| *number > 0).collect();
 
     for number in numbers {
         let name = format!("{}-{number}", write.name);
         let revision = match author.revision(&name).await {
             // A loaded revision can run without its object.
-            Err(error) if error.is(Reason::NotFound) && !loaded.contains(&&Value::from(number)) => continue,
+            Err(error) if error.is(Reason::NotFound) && !loaded.contains(&Some(number)) => continue,
             revision => revision?,
         };
         check_earlier(author, write, &revision, &format!("the PluginRevision {name}")).await?;
@@ -143,10 +183,11 @@ async fn check_earlier(
         status
     };
 
-    if is_builtin(&earlier["spec"]) {
+    let spec = Guarded::read(earlier)?.spec;
+    if spec.source.builtin.is_some() {
         return Err(explain(author.needs_administrator("write a built-in plugin")));
     }
-    if let Some(kind) = earlier["spec"]["kind"].as_str() {
+    if let Some(kind) = &spec.kind {
         check_kind(author, kind).await.map_err(explain)?;
     }
     write.check_earlier(earlier).await.map_err(explain)
@@ -177,7 +218,8 @@ mod tests {
         ] {
             let mut new = old.clone();
             json_patch::merge(&mut new["spec"], &patch);
-            assert_eq!(restricted_action(&new, Some(&old)).is_some(), is_restricted, "{patch}");
+            let [new, old] = [&new, &old].map(|plugin| Guarded::read(plugin).unwrap().spec);
+            assert_eq!(restricted_action(&new, &old).is_some(), is_restricted, "{patch}");
         }
     }
 

@@ -13,20 +13,20 @@
 
 use super::GROUP;
 use crate::crds;
-use crate::installation::{CRDS, Installation, NAME};
-use crate::webhook::{MUTATING, notify_changes};
-use orlop_apimachinery::json::list;
+use crate::installation::{Installation, NAME};
+use crate::webhook::{notify_changes, stored};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, Patch, WriteOptions};
+use orlop_types::admissionregistration::v1::{ParamRef, ValidatingAdmissionPolicyBinding};
+use orlop_types::resources::{
+    CUSTOM_RESOURCE_DEFINITIONS, MUTATING_WEBHOOK_CONFIGURATIONS, VALIDATING_ADMISSION_POLICIES,
+    VALIDATING_ADMISSION_POLICY_BINDINGS,
+};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-pub static POLICIES: Gvr = Gvr::new("admissionregistration.k8s.io", "v1", "validatingadmissionpolicies");
-pub static BINDINGS: Gvr =
-    Gvr::new("admissionregistration.k8s.io", "v1", "validatingadmissionpolicybindings");
 
 const WEBHOOK: &str = "guard.orlop.dev";
 const DENIAL: &str =
@@ -50,13 +50,13 @@ pub enum InstallError {
     NotEnforced,
 }
 
-/// Returns the guard's entry in both webhook configurations, without `clientConfig`.
-#[must_use]
-pub fn webhook(installation: &Installation) -> Value {
+/// Returns the guard's entry in both webhook configurations.
+pub(crate) fn webhook(installation: &Installation, client_config: &Value) -> Value {
     let conditions = exemptions(installation)
         .map(|(name, exempt)| json!({ "name": name, "expression": format!("!({exempt})") }));
     json!({
         "name": WEBHOOK,
+        "clientConfig": client_config,
         "admissionReviewVersions": ["v1"],
         "failurePolicy": "Fail",
         "sideEffects": "NoneOnDryRun",
@@ -68,7 +68,7 @@ pub fn webhook(installation: &Installation) -> Value {
 
 /// Whether a webhook configuration has the guard's entry.
 pub(crate) fn is_in(configuration: &Object) -> bool {
-    list(&configuration.value_at("webhooks")).iter().any(|entry| entry["name"] == WEBHOOK)
+    stored::entries(configuration).iter().any(|entry| entry.name == WEBHOOK)
 }
 
 fn guarded_writes() -> Value {
@@ -84,8 +84,8 @@ fn exemptions(installation: &Installation) -> [(&'static str, String); 3] {
     let host = format!(
         "request.userInfo.username == {} && authorizer.group('{}').resource('{}').name('{NAME}').check('patch').allowed()",
         json!(installation.user),
-        POLICIES.group,
-        POLICIES.resource,
+        VALIDATING_ADMISSION_POLICIES.group,
+        VALIDATING_ADMISSION_POLICIES.resource,
     );
     let administrator = "authorizer.group('*').resource('*').check('*').allowed()";
 
@@ -106,7 +106,7 @@ fn exemptions(installation: &Installation) -> [(&'static str, String); 3] {
 fn policy_spec(installation: &Installation) -> Value {
     // The policy also denies a dry run that creates the CRD, which shows that it is loaded before Plugins can exist.
     let probe = json!({
-        "operations": ["CREATE"], "apiGroups": [CRDS.group], "apiVersions": ["*"], "resources": [CRDS.resource],
+        "operations": ["CREATE"], "apiGroups": [CUSTOM_RESOURCE_DEFINITIONS.group], "apiVersions": ["*"], "resources": [CUSTOM_RESOURCE_DEFINITIONS.resource],
         "resourceNames": [crds::PLUGINS],
     });
     let is_guarded = format!("request.resource.group == '{GROUP}'");
@@ -120,7 +120,7 @@ fn policy_spec(installation: &Installation) -> Value {
 
     json!({
         "failurePolicy": "Fail",
-        "paramKind": { "apiVersion": MUTATING.api_version(), "kind": "MutatingWebhookConfiguration" },
+        "paramKind": { "apiVersion": MUTATING_WEBHOOK_CONFIGURATIONS.api_version(), "kind": "MutatingWebhookConfiguration" },
         "matchConstraints": { "resourceRules": [guarded_writes(), probe] },
         "matchConditions": conditions,
         "validations": [{ "expression": has_webhook, "message": DENIAL, "reason": "Forbidden" }],
@@ -136,11 +136,11 @@ pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Res
         if error.is_not_found() { InstallError::NotEnforced } else { InstallError::Api(error) }
     };
 
-    let has_crds = exists(client, &CRDS, crds::PLUGINS).await.map_err(failed)?;
+    let has_crds = exists(client, &CUSTOM_RESOURCE_DEFINITIONS, crds::PLUGINS).await.map_err(failed)?;
     let objects = [
-        (&POLICIES, "ValidatingAdmissionPolicy", policy_spec(installation)),
+        (&VALIDATING_ADMISSION_POLICIES, "ValidatingAdmissionPolicy", policy_spec(installation)),
         (
-            &BINDINGS,
+            &VALIDATING_ADMISSION_POLICY_BINDINGS,
             "ValidatingAdmissionPolicyBinding",
             json!({ "policyName": NAME, "validationActions": ["Deny"] }),
         ),
@@ -155,11 +155,11 @@ pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Res
         }
 
         let object = json!({ "apiVersion": gvr.api_version(), "kind": kind, "metadata": { "name": NAME }, "spec": spec });
-        apply(client, ResourceRef::new(gvr, "", NAME), &object, false).await.map_err(failed)?;
+        Api::dynamic(client, gvr, "").with_field_manager(NAME).apply(NAME, &object).await.map_err(failed)?;
     }
 
-    let has_configuration =
-        installation.endpoint.is_some() && exists(client, &MUTATING, NAME).await.map_err(failed)?;
+    let has_configuration = installation.endpoint.is_some()
+        && exists(client, &MUTATING_WEBHOOK_CONFIGURATIONS, NAME).await.map_err(failed)?;
     set_parameter(client, has_configuration).await.map_err(failed)?;
     if has_crds {
         return Ok(());
@@ -180,13 +180,18 @@ pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Res
 
 async fn is_enforced(client: &dyn ApiClient) -> Result<bool, ApiError> {
     let crd = json!(crds::definition(crds::PLUGINS));
-    match apply(client, ResourceRef::new(&CRDS, "", crds::PLUGINS), &crd, true).await {
+    let dry_run = WriteOptions { field_manager: NAME.to_owned(), dry_run: true, ..WriteOptions::default() };
+    match Api::dynamic(client, &CUSTOM_RESOURCE_DEFINITIONS, "")
+        .with_options(&dry_run)
+        .apply(crds::PLUGINS, &crd)
+        .await
+    {
         Err(error) if error.to_string().contains(DENIAL) => Ok(true),
         // The previous binding is still loaded.
         Err(error) if error.to_string().contains("failed to configure") => Ok(false),
         Err(error) => Err(error),
         // Another replica may have seen the denial and created the CRD.
-        Ok(()) => exists(client, &CRDS, crds::PLUGINS).await,
+        Ok(_) => exists(client, &CUSTOM_RESOURCE_DEFINITIONS, crds::PLUGINS).await,
     }
 }
 
@@ -197,7 +202,8 @@ pub async fn maintain(client: Arc<dyn ApiClient>, installation: Installation) {
     }
 
     let changed = Arc::new(Notify::new());
-    let (configurations, watching) = notify_changes(client.clone(), &MUTATING, "", NAME, changed.clone());
+    let (configurations, watching) =
+        notify_changes(client.clone(), &MUTATING_WEBHOOK_CONFIGURATIONS, "", NAME, changed.clone());
     let maintaining = async {
         configurations.synced().await;
         loop {
@@ -228,31 +234,20 @@ pub async fn restrict_to_administrators(client: &dyn ApiClient) -> Result<(), Ap
 }
 
 async fn set_parameter(client: &dyn ApiClient, has_configuration: bool) -> Result<(), ApiError> {
-    let at = ResourceRef::new(&BINDINGS, "", NAME);
-    let wanted = json!(has_configuration.then(|| json!({ "name": NAME, "parameterNotFoundAction": "Deny" })));
-    if client.get(at).await?.value_at("spec")["paramRef"] == wanted {
+    let bindings = Api::<ValidatingAdmissionPolicyBinding>::all(client).with_field_manager(NAME);
+    let wanted = has_configuration.then(|| ParamRef {
+        name: Some(NAME.to_owned()),
+        parameter_not_found_action: Some("Deny".to_owned()),
+        ..ParamRef::default()
+    });
+    if bindings.get(NAME).await?.spec.param_ref == wanted {
         return Ok(());
     }
 
     // Unlike an apply, this cannot recreate the binding after an uninstall.
-    let patch = json!({ "spec": { "paramRef": wanted } });
-    let options = WriteOptions { field_manager: NAME.to_owned(), ..WriteOptions::default() };
-    client.patch(at, PatchType::Merge, patch.to_string().into(), &options).await.map(drop)
-}
-
-async fn apply(
-    client: &dyn ApiClient,
-    at: ResourceRef<'_>,
-    object: &Value,
-    dry_run: bool,
-) -> Result<(), ApiError> {
-    let options = WriteOptions { field_manager: NAME.to_owned(), force: true, dry_run, strict: false };
-    client.patch(at, PatchType::Apply, object.to_string().into(), &options).await.map(drop)
+    bindings.patch(NAME, Patch::merge(json!({ "spec": { "paramRef": wanted } }))).await.map(drop)
 }
 
 async fn exists(client: &dyn ApiClient, gvr: &Gvr, name: &str) -> Result<bool, ApiError> {
-    match client.get(ResourceRef::new(gvr, "", name)).await {
-        Err(error) if error.is_not_found() => Ok(false),
-        result => result.map(|_| true),
-    }
+    Ok(Api::dynamic(client, gvr, "").get_opt(name).await?.is_some())
 }

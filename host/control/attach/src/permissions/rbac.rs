@@ -1,8 +1,8 @@
 //! Converts rules to RBAC objects.
 
 use super::Rule;
-use super::steps::RBAC;
 use crate::diagnostics;
+use crate::rbac::RbacObject;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -16,14 +16,8 @@ pub fn rbac_objects(name: &str, rules: &[Rule], subject: &Value) -> Vec<Value> {
 
     let mut objects = Vec::new();
     for (namespace, rules) in by_namespace {
-        let kind = if namespace.is_empty() { "ClusterRole" } else { "Role" };
-        let mut role = object(kind, namespace, name);
-        role["rules"] = json!(rules);
-
-        let mut binding = object(&format!("{kind}Binding"), namespace, name);
-        binding["roleRef"] = json!({ "apiGroup": RBAC, "kind": kind, "name": name });
-        binding["subjects"] = json!([subject]);
-        objects.extend([role, binding]);
+        let role = RbacObject::role(namespace, name, json!(rules));
+        objects.extend([json!(role), json!(role.binding(namespace, subject))]);
     }
     objects
 }
@@ -32,21 +26,11 @@ pub fn rbac_objects(name: &str, rules: &[Rule], subject: &Value) -> Vec<Value> {
 #[must_use]
 pub fn diagnostics_roles(namespace: &str) -> [Value; 3] {
     diagnostics::SECRETS.map(|name| {
-        let mut role = object("Role", namespace, name);
-        role["rules"] = json!([
+        let rules = json!([
             Rule::new("", "secrets", &["get"]).named(&[name]).to_rbac(),
             Rule::new("coordination.k8s.io", "leases", &["list"]).to_rbac(),
             Rule::new("", "pods/proxy", &["get"]).to_rbac(),
         ]);
-        role
+        json!(RbacObject::role(namespace, name, rules))
     })
-}
-
-fn object(kind: &str, namespace: &str, name: &str) -> Value {
-    let mut object =
-        json!({ "apiVersion": format!("{RBAC}/v1"), "kind": kind, "metadata": { "name": name } });
-    if !namespace.is_empty() {
-        object["metadata"]["namespace"] = json!(namespace);
-    }
-    object
 }

@@ -57,7 +57,7 @@ impl Callers {
     /// Records the address of a probe, if this replica has sent it.
     pub(super) fn observe(&self, address: IpAddr, lease: &Value) {
         // Comparing digests keeps the time from revealing the secret.
-        if Sha256::digest(probe::secret(lease)) != Sha256::digest(&self.secret) {
+        if probe::secret(lease).map(Sha256::digest) != Some(Sha256::digest(&self.secret)) {
             return;
         }
 

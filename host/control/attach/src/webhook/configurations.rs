@@ -6,26 +6,22 @@
 use super::entries::{self, Target};
 use super::probe::{self, Gate};
 use super::signature::Keys;
-use super::{exemptions, filters};
+use super::{exemptions, filters, stored};
 use crate::certificate::Certificate;
 use crate::guard;
 use crate::installation::{Installation, NAME};
 use futures::future::{FutureExt, join3};
 use orlop_admission_adapter::hooks::{AdmissionHooks, Hook, Registration};
-use orlop_apimachinery::json::list;
 use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason, Status};
-use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, Cache, Informer, ListOptions, Patch, WriteOptions};
 use orlop_plugin::manifest::admission::{Phase, Rule};
+use orlop_types::core::v1::Namespace;
+use orlop_types::resources::{MUTATING_WEBHOOK_CONFIGURATIONS, VALIDATING_WEBHOOK_CONFIGURATIONS};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-
-pub static MUTATING: Gvr = Gvr::new("admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations");
-pub static VALIDATING: Gvr =
-    Gvr::new("admissionregistration.k8s.io", "v1", "validatingwebhookconfigurations");
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// Keeps AKS from adding its own selectors, which the leader would remove again.
 const AKS_OPT_OUT: &str = "admissions.enforcer/disabled";
@@ -76,8 +72,8 @@ const fn kind(phase: Phase) -> &'static str {
     }
 }
 
-fn reference(phase: Phase) -> ResourceRef<'static> {
-    ResourceRef::new(if phase == Phase::Mutate { &MUTATING } else { &VALIDATING }, "", NAME)
+fn resource(phase: Phase) -> &'static Gvr {
+    if phase == Phase::Mutate { &MUTATING_WEBHOOK_CONFIGURATIONS } else { &VALIDATING_WEBHOOK_CONFIGURATIONS }
 }
 
 /// Makes the Namespace own both configurations, and creates them if that is allowed. Their webhooks are kept, unless
@@ -104,26 +100,22 @@ pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Res
 }
 
 async fn adopt(client: &dyn ApiClient, phase: Phase, namespace: &str) -> Result<Arc<Object>, ApiError> {
-    let owner = client.get(ResourceRef::new(&NAMESPACES, "", namespace)).await?;
+    let owner = Api::<Namespace>::all(client).undecoded().get(namespace).await?;
     let owner = json!({ "apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": owner.uid() });
 
-    let at = reference(phase);
-    let is_rendered = match client.get(at).await {
-        Err(error) if error.is_not_found() => false,
-        stored => is_rendered(&*stored?),
-    };
+    let configurations = Api::dynamic(client, resource(phase), "");
+    let is_rendered = configurations.get_opt(NAME).await?.is_some_and(|stored| is_rendered(&stored));
 
     let metadata =
         json!({ "name": NAME, "ownerReferences": Vec::from_iter((!is_rendered).then_some(owner)) });
-    let object = json!({ "apiVersion": at.gvr.api_version(), "kind": kind(phase), "metadata": metadata });
-    let options =
-        WriteOptions { field_manager: format!("{NAME}-owner"), force: true, dry_run: false, strict: false };
-    client.patch(at, PatchType::Apply, object.to_string().into(), &options).await
+    let object =
+        json!({ "apiVersion": resource(phase).api_version(), "kind": kind(phase), "metadata": metadata });
+    configurations.with_field_manager(&format!("{NAME}-owner")).apply(NAME, &object).await
 }
 
 /// Whether another tool has applied the output of `helm template`.
 fn is_rendered(configuration: &Object) -> bool {
-    configuration.value_at("metadata.labels")["app.kubernetes.io/managed-by"] == "Helm"
+    configuration.label("app.kubernetes.io/managed-by") == Some("Helm")
         && configuration.annotation("meta.helm.sh/release-name").is_none()
 }
 
@@ -134,7 +126,7 @@ async fn patch(
     dry_run: bool,
 ) -> Result<Arc<Object>, ApiError> {
     let options = WriteOptions { field_manager: NAME.to_owned(), force: false, dry_run, strict: false };
-    client.patch(reference(phase), PatchType::Merge, body.to_string().into(), &options).await
+    Api::dynamic(client, resource(phase), "").with_options(&options).patch(NAME, Patch::merge(body)).await
 }
 
 /// Watches one object while the returned future runs.
@@ -161,9 +153,10 @@ pub(super) fn maintain(
     mut plugins: AdmissionHooks,
 ) -> ([Cache; 2], impl Future<Output = ()> + Send) {
     let changed = Arc::new(Notify::new());
-    let (mutating, watching_mutating) = notify_changes(client.clone(), &MUTATING, "", NAME, changed.clone());
+    let (mutating, watching_mutating) =
+        notify_changes(client.clone(), &MUTATING_WEBHOOK_CONFIGURATIONS, "", NAME, changed.clone());
     let (validating, watching_validating) =
-        notify_changes(client.clone(), &VALIDATING, "", NAME, changed.clone());
+        notify_changes(client.clone(), &VALIDATING_WEBHOOK_CONFIGURATIONS, "", NAME, changed.clone());
     let caches = [validating.clone(), mutating.clone()];
 
     let maintaining = async move {
@@ -292,10 +285,8 @@ struct Plan {
 
 impl Configuration {
     fn has_closed_plugin(&self) -> bool {
-        let webhooks = self.cache.get("", NAME).map(|stored| stored.value_at("webhooks")).unwrap_or_default();
-        list(&webhooks)
-            .iter()
-            .any(|entry| entry["failurePolicy"] == "Fail" && !entries::plugins(entry).is_empty())
+        let webhooks = self.cache.get("", NAME).map(|it| stored::entries(&it)).unwrap_or_default();
+        webhooks.iter().any(|entry| entry.fails_closed() && !entries::plugins(entry).is_empty())
     }
 
     /// The leader does not notice a replica that has crashed and restarted with its name.
@@ -354,13 +345,12 @@ impl Configuration {
                 return Ok(false);
             }
 
-            // The precondition stops a former leader whose watches lag.
-            let mut metadata = json!({
-                "resourceVersion": stored.meta().resource_version.to_string(),
-                "annotations": keys.annotations(),
-            });
-            metadata["annotations"][AKS_OPT_OUT] = "true".into();
+            let mut annotations = json!(keys.annotations());
+            annotations[AKS_OPT_OUT] = "true".into();
 
+            // The precondition stops a former leader whose watches lag.
+            let version = stored.meta().resource_version.to_string();
+            let metadata = json!({ "resourceVersion": version, "annotations": annotations });
             let body = json!({ "metadata": metadata, "webhooks": plan.webhooks });
             patch(&*self.client, phase, body, false).await.map_err(failed)?;
             self.is_exposed = false;

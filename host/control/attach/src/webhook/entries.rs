@@ -3,14 +3,15 @@
 //! Plugins with the same selectors and failure policy share an entry, whose path names them. It matches exactly the
 //! requests that one of them matches.
 
+use super::stored::Entry;
 use super::{GUARD_PATH, exemptions, probe, signature};
 use crate::{Endpoint, Installation, guard};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_admission_adapter::hooks::{Call, Hook, Purpose};
-use orlop_apimachinery::json::pointer::items;
-use orlop_apimachinery::json::text;
 use orlop_plugin::manifest::admission::{Phase, Rule};
-use serde_json::{Value, json};
+use orlop_types::nullable;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 /// Longer than the handler's deadline, and short enough for two phases within kube-apiserver's 34 s.
@@ -44,36 +45,27 @@ impl Target {
 
         let mut entries = Vec::new();
         for (index, group) in groups.iter().enumerate() {
-            let mut entry = self.entry(phase, index, group);
-            entry["timeoutSeconds"] = json!(match group.first {
+            let timeout = match group.first {
                 hook if hook.is_shadow || hook.purpose == Purpose::Shares => SHORT_TIMEOUT_SECONDS,
                 // These are called in turn. If Orlop hangs, they must not use up the request's time.
-                hook if phase == Phase::Mutate && !hook.fails_closed =>
-                    (OPTIONAL_TIMEOUT_SECONDS / optional).max(1),
+                hook if phase == Phase::Mutate && !hook.fails_closed => {
+                    (OPTIONAL_TIMEOUT_SECONDS / optional).max(1)
+                }
                 _ => TIMEOUT_SECONDS,
-            });
-
-            // Every plugin must see what other webhooks add, such as sidecars.
-            if phase == Phase::Mutate && !group.first.is_shadow {
-                entry["reinvocationPolicy"] = "IfNeeded".into();
-            }
-            entries.push(entry);
+            };
+            entries.push(self.entry(phase, index, group, timeout));
         }
 
         if phase == Phase::Validate || self.has_validating_guard {
-            let mut entry = guard::webhook(&self.installation);
-            entry["clientConfig"] = self.client_config(GUARD_PATH);
-            entries.insert(0, entry);
+            entries.insert(0, guard::webhook(&self.installation, &self.client_config(GUARD_PATH)));
         }
         if phase == Phase::Validate {
-            let mut entry = probe::webhook(&self.installation.namespace);
-            entry["clientConfig"] = self.client_config(probe::PATH);
-            entries.push(entry);
+            entries.push(probe::webhook(&self.installation.namespace, &self.client_config(probe::PATH)));
         }
         entries
     }
 
-    fn entry(&self, phase: Phase, index: usize, group: &Group<'_>) -> Value {
+    fn entry(&self, phase: Phase, index: usize, group: &Group<'_>, timeout_seconds: usize) -> Value {
         let hook = group.first;
         let purpose = purpose_name(hook.purpose);
         let name = match group.plugins.as_slice() {
@@ -81,9 +73,14 @@ impl Target {
             _ => format!("{purpose}-{}.orlop.dev", index + 1),
         };
         let path = format!("/{}/{purpose}/{}", phase_name(phase), group.plugins.join("/"));
-        let converts = group.rules.iter().any(|rule| rule["apiVersions"][0] != "*");
+        let converts = group.rules.iter().any(|rule| rule.api_versions != ["*"]);
 
-        json!({
+        // Every plugin must see what other webhooks add, such as sidecars.
+        let reinvocation = (phase == Phase::Mutate && !hook.is_shadow).then_some("IfNeeded");
+
+        crate::without_nulls(json!({
+            "timeoutSeconds": timeout_seconds,
+            "reinvocationPolicy": reinvocation,
             "name": name,
             "clientConfig": self.client_config(&path),
             "admissionReviewVersions": ["v1"],
@@ -94,7 +91,7 @@ impl Target {
             "namespaceSelector": namespace_selector(hook),
             "objectSelector": hook.object_selector,
             "matchConditions": exemptions::conditions(&self.installation, hook),
-        })
+        }))
     }
 
     fn client_config(&self, path: &str) -> Value {
@@ -116,7 +113,18 @@ impl Target {
 struct Group<'a> {
     first: &'a Hook,
     plugins: Vec<&'a str>,
-    rules: Vec<Value>,
+    rules: Vec<WebhookRule<'a>>,
+}
+
+/// An item of an entry's `rules`.
+#[derive(PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct WebhookRule<'a> {
+    operations: Vec<&'a str>,
+    api_groups: Vec<&'a str>,
+    api_versions: Vec<&'a str>,
+    resources: Vec<&'a String>,
+    scope: &'a str,
 }
 
 impl Group<'_> {
@@ -136,10 +144,10 @@ impl Group<'_> {
 }
 
 /// kube-apiserver converts a request only if no rule of the entry matches its own version.
-fn versions_conflict(a: &Value, b: &Value) -> bool {
+fn versions_conflict(a: &WebhookRule<'_>, b: &WebhookRule<'_>) -> bool {
     let covers =
-        |group: &Value| items(b, "/apiGroups").any(|other| group == "*" || other == "*" || other == group);
-    a["apiVersions"] != b["apiVersions"] && items(a, "/apiGroups").any(covers)
+        |group: &&str| b.api_groups.iter().any(|other| *group == "*" || *other == "*" || other == group);
+    a.api_versions != b.api_versions && a.api_groups.iter().any(covers)
 }
 
 /// The core group has only one version. Naming it would only keep plugins from sharing an entry.
@@ -174,10 +182,14 @@ fn group(phase: Phase, hooks: &[Hook]) -> Vec<Group<'_>> {
 }
 
 /// Unlike a manifest, a webhook's rule must not list a wildcard beside a value that it covers.
-pub(super) fn rules(hook: &Hook) -> Vec<Value> {
-    let collapse = |values: &[String]| {
-        if values.iter().any(|value| value == "*") { json!(["*"]) } else { json!(values) }
-    };
+pub(super) fn rules(hook: &Hook) -> Vec<WebhookRule<'_>> {
+    fn collapse(values: &[String]) -> Vec<&str> {
+        if values.iter().any(|value| value == "*") {
+            vec!["*"]
+        } else {
+            values.iter().map(String::as_str).collect()
+        }
+    }
 
     let mut rules = Vec::new();
     for rule in &hook.rules {
@@ -189,13 +201,13 @@ pub(super) fn rules(hook: &Hook) -> Vec<Value> {
 
         let (wildcards, plain): (Vec<_>, Vec<_>) = rule.resources.iter().partition(|name| name.contains('*'));
         for resources in wildcards.chunks(1).chain([plain.as_slice()]).filter(|names| !names.is_empty()) {
-            let rule = json!({
-                "operations": collapse(&rule.operations),
-                "apiGroups": collapse(&rule.api_groups),
-                "apiVersions": versions(rule),
-                "resources": resources,
-                "scope": scope,
-            });
+            let rule = WebhookRule {
+                operations: collapse(&rule.operations),
+                api_groups: collapse(&rule.api_groups),
+                api_versions: versions(rule),
+                resources: resources.to_vec(),
+                scope,
+            };
             if !rules.contains(&rule) {
                 rules.push(rule);
             }
@@ -205,22 +217,30 @@ pub(super) fn rules(hook: &Hook) -> Vec<Value> {
 }
 
 fn namespace_selector(hook: &Hook) -> Value {
-    let mut selector = hook.namespace_selector.clone().filter(Value::is_object).unwrap_or_else(|| json!({}));
-    if let Some(namespaces) = &hook.namespaces {
-        // kube-apiserver maintains this label.
-        let mut expressions = selector["matchExpressions"].as_array().cloned().unwrap_or_default();
-        expressions
-            .push(json!({ "key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces }));
-        selector["matchExpressions"] = expressions.into();
+    #[derive(Default, Serialize, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Selector {
+        #[serde(deserialize_with = "nullable")]
+        match_expressions: Vec<Value>,
+        #[serde(flatten)]
+        rest: Map<String, Value>,
     }
-    selector
+
+    let selector = hook.namespace_selector.clone().filter(Value::is_object).unwrap_or_else(|| json!({}));
+    let Some(namespaces) = &hook.namespaces else { return selector };
+
+    // The API server rejects a malformed selector, and the hook is then widened.
+    let Ok(mut confined) = Selector::deserialize(&selector) else { return selector };
+
+    // kube-apiserver maintains this label.
+    let names = json!({ "key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces });
+    confined.match_expressions.push(names);
+    json!(confined)
 }
 
 /// Returns the plugins that a stored entry calls.
-pub(super) fn plugins(entry: &Value) -> BTreeSet<String> {
-    let config = &entry["clientConfig"];
-    let address =
-        signature::strip(config["url"].as_str().unwrap_or_else(|| text(&config["service"]["path"])));
+pub(super) fn plugins(entry: &Entry) -> BTreeSet<String> {
+    let address = signature::strip(entry.address());
 
     // A URL can have a path of its own.
     let call = address.match_indices('/').find_map(|(start, _)| parse_path(&address[start..]));
@@ -294,8 +314,8 @@ mod tests {
 
         let groups = group(Phase::Validate, &hooks);
         assert_eq!(Vec::from_iter(groups.iter().map(|group| group.plugins.concat())), ["ac", "bd"]);
-        assert_eq!(groups[0].rules[0]["apiVersions"], json!(["v2"]));
-        assert_eq!(groups[1].rules[0]["apiVersions"], json!(["*"]));
+        assert_eq!(groups[0].rules[0].api_versions, ["v2"]);
+        assert_eq!(groups[1].rules[0].api_versions, ["*"]);
     }
 
     #[test]
@@ -305,7 +325,7 @@ mod tests {
             json!({ "operations": ["*"], "apiGroups": [""], "apiVersions": ["*"], "resources": [resource], "scope": "Namespaced" })
         });
 
-        assert_eq!(rules(&confined), expected);
+        assert_eq!(json!(rules(&confined)), json!(expected));
         assert_eq!(namespace_selector(&confined)["matchExpressions"][0]["values"], json!(["shop"]));
         assert!(rules(&Hook { namespaces: Some([].into()), ..confined }).is_empty());
     }

@@ -2,13 +2,14 @@
 //!
 //! Invariant: a plugin that is registered stays so, and keeps failing closed, whatever a probe shows.
 
-use super::entries;
+use super::{entries, stored};
 use crate::installation::NAME;
 use orlop_admission_adapter::hooks::Hook;
-use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{ErrorChain, Object};
-use orlop_client::lease::LEASES;
-use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, WriteOptions};
+use orlop_types::coordination::v1::Lease;
+use orlop_types::prelude::*;
+use orlop_types::resources::LEASES;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,9 +28,10 @@ const TIMEOUT_SECONDS: u32 = 2;
 const TOLERATED_FAILURES: u32 = 4;
 
 /// Returns an entry that matches only probes.
-pub(super) fn webhook(namespace: &str) -> Value {
+pub(super) fn webhook(namespace: &str, client_config: &Value) -> Value {
     json!({
         "name": WEBHOOK,
+        "clientConfig": client_config,
         "admissionReviewVersions": ["v1"],
         "sideEffects": "None",
         "failurePolicy": "Fail",
@@ -45,8 +47,7 @@ pub(super) async fn send(client: &dyn ApiClient, namespace: &str, secret: &str) 
     let metadata = json!({ "name": format!("{NAME}-probe"), "labels": { LABEL: "true" }, "annotations": { SECRET: secret } });
     let lease = json!({ "apiVersion": LEASES.api_version(), "kind": "Lease", "metadata": metadata });
     let options = WriteOptions { dry_run: true, ..WriteOptions::default() };
-    let result =
-        client.create(ResourceRef::new(&LEASES, namespace, ""), lease.to_string().into(), &options).await;
+    let result = Api::<Lease>::namespaced(client, namespace).with_options(&options).create(&lease).await;
 
     let error =
         result.map_or_else(|error| ErrorChain(&error).to_string(), |_| "it was not called".to_owned());
@@ -54,8 +55,8 @@ pub(super) async fn send(client: &dyn ApiClient, namespace: &str, secret: &str) 
 }
 
 /// Returns the secret with which a probe was sent.
-pub(super) fn secret(lease: &Value) -> &str {
-    text(&lease["metadata"]["annotations"][SECRET])
+pub(super) fn secret(lease: &Value) -> Option<String> {
+    Lease::from_manifest(lease).ok()?.annotation(SECRET).map(str::to_owned)
 }
 
 /// Decides which hooks are registered.
@@ -74,9 +75,9 @@ impl Gate {
     /// Takes over what any leader has registered, and forgets the plugins without hooks.
     pub(super) fn observe(&mut self, configurations: &[Arc<Object>], hooks: &[Hook]) {
         for configuration in configurations {
-            for entry in list(&configuration.value_at("webhooks")) {
+            for entry in &stored::entries(configuration) {
                 for plugin in entries::plugins(entry) {
-                    self.open(plugin, entry["failurePolicy"] == "Fail");
+                    self.open(plugin, entry.fails_closed());
                 }
             }
         }
@@ -154,7 +155,7 @@ impl Gate {
 }
 
 pub(super) fn is_in(configuration: &Object) -> bool {
-    list(&configuration.value_at("webhooks")).iter().any(|entry| text(&entry["name"]) == WEBHOOK)
+    stored::entries(configuration).iter().any(|entry| entry.name == WEBHOOK)
 }
 
 #[cfg(test)]

@@ -125,19 +125,18 @@ pub(super) fn response(uid: &str, verdict: Verdict, patch: Vec<Value>) -> Value 
     // kube-apiserver prefixes each key with the webhook's name and a slash, and allows no second slash.
     let annotations =
         verdict.audit_annotations.into_iter().map(|(key, value)| (key.replace('/', "."), value));
-    let mut response = json!({
+    let patch = (verdict.denied.is_none() && !patch.is_empty()).then(|| Value::Array(patch).to_string());
+    let response = json!({
         "uid": uid,
         "allowed": verdict.denied.is_none(),
         "warnings": verdict.warnings,
         "auditAnnotations": annotations.collect::<Value>(),
+        "status": verdict.denied,
+        "patchType": patch.as_ref().map(|_| "JSONPatch"),
+        "patch": patch.map(|patch| BASE64_STANDARD.encode(patch)),
     });
 
-    if let Some(status) = verdict.denied {
-        response["status"] = json!(status);
-    } else if !patch.is_empty() {
-        response["patchType"] = "JSONPatch".into();
-        response["patch"] = BASE64_STANDARD.encode(Value::Array(patch).to_string()).into();
-    }
+    let response = crate::without_nulls(response);
     json!({ "apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response })
 }
 

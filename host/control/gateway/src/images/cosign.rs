@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use orlop_apimachinery::json::{items, text};
 use rcgen::{PublicKeyData, SubjectPublicKeyInfo};
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
-use serde_json::Value;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 /// Distinguishes a signature from an attestation by the same key, which could say that the image is unsafe.
 pub(super) const SIGNATURE_PREDICATE: &str = "https://sigstore.dev/cosign/sign/v1";
@@ -46,22 +46,20 @@ impl PublicKeys {
 
     /// Whether a layer of the `.sig` tag and its base64 signature sign `digest`.
     pub fn verify_simple_signing(&self, payload: &[u8], signature: &str, digest: &str) -> bool {
-        let Some(claims) = parse_json(payload) else { return false };
-        claims["critical"]["type"] == "cosign container image signature"
-            && claims["critical"]["image"]["docker-manifest-digest"] == digest
+        let Some(SimpleSigning { critical }) = parse_json(payload) else { return false };
+        critical.r#type == "cosign container image signature"
+            && critical.image.digest == digest
             && self.verify(payload, signature)
     }
 
     /// Whether a Sigstore bundle signs `digest`.
     pub fn verify_bundle(&self, bundle: &[u8], digest: &str) -> bool {
-        let Some(bundle) = parse_json(bundle) else { return false };
-        let envelope = &bundle["dsseEnvelope"];
-        let Ok(payload) = STANDARD.decode(text(&envelope["payload"])) else { return false };
-        let Some(statement) = parse_json(&payload) else { return false };
+        let Some(Bundle { dsse_envelope: envelope }) = parse_json(bundle) else { return false };
+        let Ok(payload) = STANDARD.decode(envelope.payload) else { return false };
+        let Some(statement) = parse_json::<Statement>(&payload) else { return false };
 
-        let is_image =
-            |subject: &Value| digest.strip_prefix("sha256:") == Some(text(&subject["digest"]["sha256"]));
-        if statement["predicateType"] != SIGNATURE_PREDICATE || !items(&statement["subject"]).any(is_image) {
+        let is_image = |subject: &Subject| digest.strip_prefix("sha256:") == Some(&subject.digest.sha256);
+        if statement.predicate_type != SIGNATURE_PREDICATE || !statement.subject.iter().any(is_image) {
             return false;
         }
 
@@ -69,7 +67,7 @@ impl PublicKeys {
         let mut message =
             format!("DSSEv1 {} {PAYLOAD_TYPE} {} ", PAYLOAD_TYPE.len(), payload.len()).into_bytes();
         message.extend(payload);
-        self.verify(&message, text(&envelope["signatures"][0]["sig"]))
+        envelope.signatures.first().is_some_and(|signature| self.verify(&message, &signature.sig))
     }
 
     fn verify(&self, message: &[u8], signature: &str) -> bool {
@@ -78,7 +76,64 @@ impl PublicKeys {
     }
 }
 
-fn parse_json(bytes: &[u8]) -> Option<Value> {
+/// The payload of a signature in the `.sig` tag.
+#[derive(Deserialize)]
+struct SimpleSigning {
+    critical: Critical,
+}
+
+#[derive(Deserialize)]
+struct Critical {
+    r#type: String,
+    image: SignedImage,
+}
+
+#[derive(Deserialize)]
+struct SignedImage {
+    #[serde(rename = "docker-manifest-digest")]
+    digest: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Bundle {
+    dsse_envelope: Envelope,
+}
+
+#[derive(Deserialize)]
+struct Envelope {
+    /// A [`Statement`] in base64.
+    payload: String,
+    signatures: Vec<Signature>,
+}
+
+#[derive(Deserialize)]
+struct Signature {
+    sig: String,
+}
+
+/// An in-toto statement.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Statement {
+    predicate_type: String,
+    subject: Vec<Subject>,
+}
+
+#[derive(Deserialize)]
+struct Subject {
+    #[serde(default)]
+    digest: Digests,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Digests {
+    sha256: String,
+}
+
+/// Anyone can push a signature, so one that is malformed only fails to verify.
+fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     if bytes.len() > PublicKeys::MAX_SIGNATURE_BYTES {
         return None;
     }

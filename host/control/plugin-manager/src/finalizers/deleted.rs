@@ -5,24 +5,23 @@
 
 use super::holders::{Remedy, Stranded};
 use super::tracker::Tracker;
-use super::{Finalizer, of_set, recorded};
-use orlop_apimachinery::json::text;
-use orlop_apimachinery::{Gvr, Object, Reason};
-use orlop_client::{
-    ApiClient, ApiError, DeleteOptions, Delta, EventRecorder, Informer, ListOptions, PatchType, ResourceRef,
-    WriteOptions,
-};
+use super::{Finalizer, of_set};
+use orlop_apimachinery::{ErrorChain, Object, Reason};
+use orlop_client::{Api, ApiClient, ApiError, Cache, Delta, EventRecorder, Informer, ListOptions, Patch};
 use orlop_plugin::Kind;
+use orlop_plugin_api::Plugin;
 use orlop_plugin_set::PluginProvider;
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::prelude::*;
+use orlop_types::resources::CONFIG_MAPS;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 const NAMESPACE: &str = "kube-system";
 /// `orlop doctor` also selects the ConfigMaps by this label.
 const LABEL: &str = "orlop.dev/stranded-finalizers";
@@ -32,8 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct DeletedPlugins {
-    /// The ConfigMaps to create.
-    unsaved: Mutex<Vec<Value>>,
+    /// The Plugins whose ConfigMaps do not exist yet.
+    unsaved: Mutex<Vec<Plugin>>,
     changed: Arc<Notify>,
 }
 
@@ -42,18 +41,16 @@ impl DeletedPlugins {
     pub(crate) fn observe(&self, delta: &Delta) {
         let is_deleted = |old: &&Object| delta.new.as_ref().is_none_or(|new| new.uid() != old.uid());
         let Some(plugin) = delta.old.as_deref().filter(is_deleted) else { return };
-        let finalizers = recorded(&plugin.value_at("status"), &plugin.value_at("spec.namespaces"));
-        if finalizers.is_empty() {
-            return;
+        match Plugin::decode(plugin) {
+            Ok(plugin) if plugin.status.finalizers.is_empty() => {}
+            Ok(plugin) => {
+                self.unsaved.lock().push(plugin);
+                self.changed.notify_one();
+            }
+            Err(error) => {
+                tracing::warn!(error = %ErrorChain(&error), "cannot record the finalizers of a deleted plugin")
+            }
         }
-
-        self.unsaved.lock().push(json!({
-            "apiVersion": "v1",
-            "kind": "ConfigMap",
-            "metadata": { "name": format!("orlop-finalizers-{}", plugin.uid()), "labels": { LABEL: "true" } },
-            "data": { "plugin": plugin.name(), "finalizers": json!(finalizers).to_string() },
-        }));
-        self.changed.notify_one();
     }
 
     /// Maintains the ConfigMaps until `cancel` fires.
@@ -79,7 +76,7 @@ impl DeletedPlugins {
                 self.save(&*client).await;
 
                 let leads = *plugins.complete().borrow() && plugins.leads_for(Kind::Controller);
-                let records = if leads { cache.list() } else { Vec::new() };
+                let records = if leads { records(&cache) } else { Vec::new() };
                 tracker.follow(records.iter().flat_map(|record| stranded(record, plugins)).collect());
                 for record in &records {
                     if let Err(error) = update(&*client, record, &tracker).await {
@@ -102,26 +99,48 @@ impl DeletedPlugins {
 
     async fn save(&self, client: &dyn ApiClient) {
         let unsaved = std::mem::take(&mut *self.unsaved.lock());
-        for record in unsaved {
-            let at = ResourceRef::new(&CONFIG_MAPS, NAMESPACE, "");
-            let created = client.create(at, record.to_string().into(), &WriteOptions::default()).await;
+        for plugin in unsaved {
+            let record = json!({
+                "apiVersion": "v1",
+                "kind": "ConfigMap",
+                "metadata": { "name": format!("orlop-finalizers-{}", plugin.uid()), "labels": { LABEL: "true" } },
+                "data": { "plugin": plugin.name(), "finalizers": json!(plugin.recorded_finalizers()).to_string() },
+            });
+
+            let created = Api::<ConfigMap>::namespaced(client, NAMESPACE).create(&record).await;
             if let Some(error) = created.err().filter(|error| !error.is(Reason::AlreadyExists)) {
-                let plugin = text(&record["data"]["plugin"]);
-                tracing::warn!(plugin, %error, "cannot record the finalizers of a deleted plugin");
-                self.unsaved.lock().push(record);
+                tracing::warn!(plugin = plugin.name(), %error, "cannot record the finalizers of a deleted plugin");
+                self.unsaved.lock().push(plugin);
             }
         }
     }
 }
 
-fn finalizers(record: &Object) -> serde_json::Result<Vec<Finalizer>> {
-    serde_json::from_str(text(&record.value_at("data.finalizers")))
+fn records(cache: &Cache) -> Vec<ConfigMap> {
+    let mut records = Vec::new();
+    for object in cache.list() {
+        match ConfigMap::decode(&object) {
+            Ok(record) => records.push(record),
+            Err(error) => {
+                tracing::warn!(error = %ErrorChain(&error), "cannot update the finalizers of a deleted plugin")
+            }
+        }
+    }
+    records
 }
 
-fn stranded(record: &Object, plugins: &impl PluginProvider) -> Vec<Stranded> {
+fn entry<'a>(record: &'a ConfigMap, key: &str) -> Option<&'a str> {
+    record.data.as_ref()?.get(key).map(String::as_str)
+}
+
+fn finalizers(record: &ConfigMap) -> serde_json::Result<Vec<Finalizer>> {
+    serde_json::from_str(entry(record, "finalizers").unwrap_or_default())
+}
+
+fn stranded(record: &ConfigMap, plugins: &impl PluginProvider) -> Vec<Stranded> {
     let declared = of_set(&plugins.sets().borrow(), None);
     let stranded = |finalizer: Finalizer| Stranded {
-        plugin: text(&record.value_at("data.plugin")).to_owned(),
+        plugin: entry(record, "plugin").unwrap_or_default().to_owned(),
         uid: record.uid().to_owned(),
         handled: finalizer.handled_in(&declared),
         finalizer,
@@ -132,9 +151,8 @@ fn stranded(record: &Object, plugins: &impl PluginProvider) -> Vec<Stranded> {
 }
 
 /// Writes the message for `orlop doctor`, or deletes a record that has no use any more.
-async fn update(client: &dyn ApiClient, record: &Object, tracker: &Tracker) -> Result<(), ApiError> {
+async fn update(client: &dyn ApiClient, record: &ConfigMap, tracker: &Tracker) -> Result<(), ApiError> {
     let summary = tracker.summary(record.uid());
-    let at = ResourceRef::new(&CONFIG_MAPS, NAMESPACE, record.name());
 
     let result = match finalizers(record) {
         Err(error) => {
@@ -145,7 +163,7 @@ async fn update(client: &dyn ApiClient, record: &Object, tracker: &Tracker) -> R
             set_message(client, record, Some(&message)).await
         }
         Ok(all) if !all.is_empty() && summary.gone.len() == all.len() => {
-            client.delete(at, &DeleteOptions::default()).await
+            Api::<ConfigMap>::namespaced(client, NAMESPACE).delete(record.name()).await.map(drop)
         }
         Ok(_) if summary.is_pending => Ok(()),
         Ok(_) => set_message(client, record, summary.message.as_deref()).await,
@@ -153,12 +171,15 @@ async fn update(client: &dyn ApiClient, record: &Object, tracker: &Tracker) -> R
     result.or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })
 }
 
-async fn set_message(client: &dyn ApiClient, record: &Object, message: Option<&str>) -> Result<(), ApiError> {
-    if record.value_at("data.message") == json!(message) {
+async fn set_message(
+    client: &dyn ApiClient,
+    record: &ConfigMap,
+    message: Option<&str>,
+) -> Result<(), ApiError> {
+    if entry(record, "message") == message {
         return Ok(());
     }
 
-    let at = ResourceRef::new(&CONFIG_MAPS, NAMESPACE, record.name());
-    let patch = json!({ "data": { "message": message } });
-    client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
+    let patch = Patch::merge(json!({ "data": { "message": message } }));
+    Api::<ConfigMap>::namespaced(client, NAMESPACE).patch(record.name(), patch).await.map(drop)
 }

@@ -5,18 +5,18 @@ use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Object, Reason};
 use orlop_client::write::Reference;
 use orlop_client::{
-    ApiClient, ApiError, ApiResource, EventRecorder, ListOptions, ObjectList, Occurrence, PatchType,
-    ResourceRef, WatchEvent, WatchOptions, WriteOptions,
+    Api, ApiClient, ApiError, ApiResource, EventRecorder, ListOptions, ObjectList, Occurrence, Patch,
+    WatchEvent, WatchOptions,
 };
 use orlop_plugin_set::object::StageError;
+use orlop_types::core::v1::Namespace;
+use orlop_types::resources::NAMESPACES;
 use serde_json::json;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// The delay after a failed request.
 const RETRY: Duration = Duration::from_secs(10);
@@ -139,6 +139,7 @@ impl Stranded {
         let versions = served.filter(|it| it.gvr.group == *group && it.gvr.resource == *resource);
         let Some(resource) = versions.max_by_key(|it| it.preferred) else { return Ok(None) };
 
+        // The watch starts at the list's resourceVersion.
         let list = client.list(&resource.gvr, &ListOptions::default()).await?;
         Ok(Some((resource, list)))
     }
@@ -300,20 +301,16 @@ impl Watcher {
     async fn release(&self, resource: &ApiResource, object: &Object) -> Result<(), ApiError> {
         let all = object.meta().finalizers.iter().map(AsRef::as_ref);
         let kept: Vec<&str> = all.filter(|name| *name != self.stranded.finalizer.name).collect();
-        let version = object.meta().resource_version.to_string();
-        let patch = json!({ "metadata": { "resourceVersion": version, "finalizers": kept } });
+        let patch = Patch::merge(json!({ "metadata": { "finalizers": kept } }));
 
-        let at = ResourceRef::new(&resource.gvr, object.namespace(), object.name());
-        self.client
-            .patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default())
-            .await
-            .map(drop)
+        let objects = Api::dynamic(&*self.client, &resource.gvr, object.namespace());
+        objects.patch(object.name(), patch.if_unchanged(object.meta().resource_version)).await.map(drop)
     }
 
     /// Returns the object's namespace if that is known to be terminating.
     async fn terminating_namespace(&self, object: &Object) -> Option<Arc<Object>> {
         let name = Some(object.namespace()).filter(|name| !name.is_empty())?;
-        let namespace = self.client.get(ResourceRef::new(&NAMESPACES, "", name)).await.ok()?;
+        let namespace = Api::<Namespace>::all(&*self.client).undecoded().get(name).await.ok()?;
         namespace.is_being_deleted().then_some(namespace)
     }
 

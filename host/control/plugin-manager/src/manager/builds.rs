@@ -6,9 +6,10 @@
 use super::report::MANAGER;
 use super::stage::blocking;
 use orlop_apimachinery::ErrorChain;
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient};
+use orlop_plugin_api::Plugin;
 use orlop_plugin_set::interpreter::{self, InterpreterError, Language, name};
-use orlop_plugin_set::object::{FetchError, ModuleError, PLUGINS, StageError};
+use orlop_plugin_set::object::{FetchError, ModuleError, StageError};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -20,8 +21,6 @@ use std::time::{Duration, Instant};
 use tokio::process::Command;
 
 const BUILD_TIMEOUT: Duration = Duration::from_mins(30);
-/// How often a Plugin is read again, if its status was written in the meantime.
-const MAX_ATTEMPTS: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 enum BuildError {
@@ -128,27 +127,14 @@ pub(super) async fn record(
     name: &str,
     digest: String,
 ) -> Result<String, StageError> {
-    let at = || ResourceRef::new(&PLUGINS, "", plugin);
-    let options = WriteOptions { field_manager: MANAGER.to_owned(), ..WriteOptions::default() };
-    let unwritten = |error| failure(InterpreterError::Record(error));
+    let plugins = Api::<Plugin>::all(client).with_field_manager(MANAGER).undecoded();
+    let recording = plugins.modify(plugin, |object| {
+        let patch = json!({ "metadata": { "annotations": { name::annotation(name): digest } } });
+        name::recorded_build(&object, name).is_none().then_some(patch)
+    });
 
-    let mut attempts = 1;
-    loop {
-        let object = client.get(at()).await.map_err(unwritten)?;
-        if let Some(recorded) = name::recorded_build(&object, name) {
-            return Ok(recorded);
-        }
-
-        let patch = json!({ "metadata": {
-            "resourceVersion": object.meta().resource_version.to_string(),
-            "annotations": { name::annotation(name): digest },
-        }});
-        match client.patch(at(), PatchType::Merge, patch.to_string().into(), &options).await {
-            Ok(_) => return Ok(digest),
-            Err(error) if error.is_conflict() && attempts < MAX_ATTEMPTS => attempts += 1,
-            Err(error) => return Err(unwritten(error)),
-        }
-    }
+    let object = recording.await.map_err(|error| failure(InterpreterError::Record(error)))?;
+    Ok(name::recorded_build(&object, name).unwrap_or(digest))
 }
 
 fn failure(error: InterpreterError) -> StageError {

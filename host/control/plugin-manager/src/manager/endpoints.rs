@@ -3,9 +3,9 @@
 //! An endpoint's problem is not a failure of the plugin, so it changes neither its state nor its revision.
 
 use super::lifecycle::{Context, Lifecycle};
-use super::report::PluginStatus;
+use super::report::PluginReport;
 use crate::endpoints::Endpoints;
-use orlop_gateway::Problem;
+use orlop_plugin_api::EndpointProblem;
 use orlop_plugin_set::ActivePlugin;
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use std::sync::Arc;
 const MAX_DESCRIBED: usize = 3;
 
 /// A former leader sends no more requests for a controller, so it would never see a recovery.
-pub(super) fn own_problems(endpoints: &Endpoints, life: &Lifecycle, leads: bool) -> Vec<Problem> {
+pub(super) fn own_problems(endpoints: &Endpoints, life: &Lifecycle, leads: bool) -> Vec<EndpointProblem> {
     let called = life.running().next().filter(|_| leads || life.is_called_on_followers());
     called.map(|plugin| endpoints.problems(&plugin.object)).unwrap_or_default()
 }
 
-pub(super) fn note(endpoints: &Endpoints, life: &Lifecycle, status: &mut PluginStatus, cx: &Context<'_>) {
+pub(super) fn note(endpoints: &Endpoints, life: &Lifecycle, status: &mut PluginReport, cx: &Context<'_>) {
     let Some(gateway) = endpoints.gateway() else { return };
 
     let missing = |plugin: &Arc<ActivePlugin>| {
@@ -31,18 +31,20 @@ pub(super) fn note(endpoints: &Endpoints, life: &Lifecycle, status: &mut PluginS
     let peers = cx.peers(life.observed());
     let live = peers.iter().filter(|peer| peer.is_live).filter_map(|peer| peer.report);
     for report in std::iter::once(&status.own).chain(live) {
-        let with_master = |problem: &Problem| Problem { master: report.name.clone(), ..problem.clone() };
+        let with_master =
+            |problem: &EndpointProblem| EndpointProblem { master: report.name.clone(), ..problem.clone() };
         problems.extend(report.endpoints.iter().map(with_master));
     }
 
     if !problems.is_empty() {
         status.message = format!("{}; {}", status.message, describe(&problems));
     }
-    status.endpoints = problems;
+    status.findings.endpoints = problems;
 }
 
-pub(super) fn describe(problems: &[Problem]) -> String {
-    let describe_one = |Problem { name, message, master, .. }: &Problem| match master.as_str() {
+pub(super) fn describe(problems: &[EndpointProblem]) -> String {
+    let describe_one = |EndpointProblem { name, message, master, .. }: &EndpointProblem| match master.as_str()
+    {
         "" => format!("endpoint {name}: {message}"),
         _ => format!("endpoint {name} on master {master}: {message}"),
     };

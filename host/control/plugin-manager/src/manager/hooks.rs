@@ -2,18 +2,16 @@
 
 use super::PluginManager;
 use super::lifecycle::Lifecycle;
-use super::report::{PluginStatus, State};
+use super::report::PluginReport;
 use orlop_admission_adapter::hooks::{Hook, HookProvider, Purpose, Registration};
 use orlop_plugin::Kind;
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
+use orlop_plugin_api::{ConditionReason, PluginState};
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::object::PluginSpec;
 use orlop_plugin_set::policy::PluginName;
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::{ActivePlugin, FailurePolicy};
-
-const NOT_REGISTERED: &str = "RulesNotRegistered";
-const NOT_ENFORCED: &str = "NotEnforced";
 
 impl HookProvider for PluginManager {
     /// Those of a revision that this master does not run come from the status.
@@ -93,7 +91,7 @@ impl PluginManager {
     }
 
     /// A plugin is not Active while the API server does not send its requests.
-    pub(super) fn note_registration(&self, life: &Lifecycle, status: &mut PluginStatus) {
+    pub(super) fn note_registration(&self, life: &Lifecycle, status: &mut PluginReport) {
         let registrations = self.registrations.lock();
         let Some(registrations) = registrations.as_ref() else { return };
 
@@ -101,14 +99,19 @@ impl PluginManager {
             let registration = registrations.iter().find(|registration| registration.hook == hook);
             let (state, message) = match registration {
                 Some(Registration { problem: None, .. }) => continue,
-                Some(Registration { problem: Some(problem), .. }) => (State::Degraded, problem.as_str()),
-                None => (State::Loading, "its rules are not registered with the API server yet"),
+                Some(Registration { problem: Some(problem), .. }) => {
+                    (PluginState::Degraded, problem.as_str())
+                }
+                None => (PluginState::Loading, "its rules are not registered with the API server yet"),
             };
 
-            if status.state == State::Active {
+            if status.state == PluginState::Active {
                 status.state = state;
-                status.reason =
-                    if registration.is_some_and(|it| it.is_uncalled) { NOT_ENFORCED } else { NOT_REGISTERED };
+                status.reason = if registration.is_some_and(|it| it.is_uncalled) {
+                    ConditionReason::NotEnforced
+                } else {
+                    ConditionReason::RulesNotRegistered
+                };
                 message.clone_into(&mut status.message);
             } else {
                 status.note_uncalled(message);

@@ -3,8 +3,9 @@
 use super::PluginManager;
 use super::lifecycle::Job;
 use super::revisions::{self, RevisionStore};
-use super::stage::{Progress, Refusal, Request, Source, Stage, Stager};
+use super::stage::{Progress, Refusal, Request, Source, Stager};
 use futures::FutureExt;
+use orlop_plugin_api::Stage;
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::object::{FetchError, Fetched, PluginSpec, StageError};
 use std::panic::AssertUnwindSafe;

@@ -35,16 +35,17 @@ pub(super) mod status;
 pub(super) mod summary;
 mod transitions;
 mod trial;
+pub(super) mod verdict;
 
 pub(crate) use summary::Deviation;
 pub(super) use trial::TrialJob;
 
 use super::leadership::Role;
 use super::observed::{Observed, Peer};
-use super::report::{PluginStatus, State};
 use super::stage::{Progress, Refusal, RevisionFactory, Source};
 use super::trials::TrialRunners;
 use orlop_plugin::Kind;
+use orlop_plugin_api::{ConditionReason, PluginState};
 use orlop_plugin_set::comparison::Candidate;
 use orlop_plugin_set::crds::{Changes, CrdError};
 use orlop_plugin_set::masters::Master;
@@ -52,11 +53,12 @@ use orlop_plugin_set::names::NameRegistry;
 use orlop_plugin_set::object::{PluginSpec, SpecError, StageError};
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::scope::Scope;
-use orlop_plugin_set::trial::{TrialError, Verdict};
+use orlop_plugin_set::trial::{TrialError, Verdict as TrialVerdict};
 use orlop_plugin_set::{ActivePlugin, Facts, PluginSet};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
+use verdict::Verdict;
 
 /// What a master knows at one moment, apart from its plugins.
 pub(super) struct Context<'c> {
@@ -112,7 +114,7 @@ pub(super) enum Event {
     /// The result of [`Action::Try`].
     Tried {
         serial: u64,
-        result: Result<Verdict, TrialError>,
+        result: Result<TrialVerdict, TrialError>,
     },
     /// The result of [`Action::Fetch`].
     Fetched {
@@ -199,8 +201,8 @@ pub(super) enum Action {
     Then(Box<Event>),
     /// Forget the records and metrics of an object that was replaced.
     Forget,
-    CountRefusal(&'static str),
-    CountRollback(&'static str),
+    CountRefusal(ConditionReason),
+    CountRollback(ConditionReason),
 }
 
 /// A staging. The first source that passes is its result.
@@ -234,7 +236,7 @@ pub(super) struct Lifecycle {
     finalizers: finalizers::Finalizers,
 
     /// The result of the latest transition, without the health of its revisions.
-    status: PluginStatus,
+    verdict: Verdict,
     actions: Vec<Action>,
 }
 
@@ -311,8 +313,8 @@ impl Lifecycle {
 
     /// Returns the name that profiles must omit, because the plugin is disabled, banned or failed its first rollout.
     pub(super) fn name_if_off(&self) -> Option<&str> {
-        let is_off =
-            self.request.is_banned() || matches!(self.status.state, State::Disabled | State::RolledBack);
+        let is_off = self.request.is_banned()
+            || matches!(self.verdict.state(), PluginState::Disabled | PluginState::RolledBack);
         (is_off && self.running().next().is_none()).then_some(&self.object.called)
     }
 
@@ -375,7 +377,7 @@ impl Lifecycle {
 
     /// Whether the cluster has an active revision that this master does not run.
     pub(super) fn is_behind(&self) -> bool {
-        self.agreement.is_ahead_of(self.active(), self.status.state)
+        self.agreement.is_ahead_of(self.active(), &self.verdict.state())
     }
 
     /// Whether the active revision must be loaded again for the settings of `policy`, because the spec, which gets those,

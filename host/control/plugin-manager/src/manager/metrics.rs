@@ -1,8 +1,8 @@
 //! `orlop_plugin_*` in Prometheus' text format.
 
 use super::PluginManager;
-use super::stage::Stage;
 use orlop_plugin::Kind;
+use orlop_plugin_api::{ConditionReason, Stage};
 use orlop_plugin_set::comparison::Candidate;
 use orlop_plugin_set::custom_metrics::CustomMetrics;
 use orlop_plugin_set::{ActivePlugin, PluginProvider, PluginSet};
@@ -22,8 +22,8 @@ pub(super) struct Counts(Mutex<Totals>);
 #[derive(Default)]
 struct Totals {
     /// By plugin and reason.
-    rollbacks: BTreeMap<(String, &'static str), u64>,
-    refusals: BTreeMap<(String, &'static str), u64>,
+    rollbacks: BTreeMap<(String, ConditionReason), u64>,
+    refusals: BTreeMap<(String, ConditionReason), u64>,
     /// How often each stage was passed, and the total time spent in it.
     stages: BTreeMap<Stage, (u64, Duration)>,
     /// By plugin.
@@ -37,11 +37,11 @@ impl Counts {
     }
 
     /// Counts a rollback or an abandoned candidate.
-    pub(super) fn rolled_back(&self, plugin: &str, reason: &'static str) {
+    pub(super) fn rolled_back(&self, plugin: &str, reason: ConditionReason) {
         *self.0.lock().rollbacks.entry((plugin.to_owned(), reason)).or_default() += 1;
     }
 
-    pub(super) fn refused(&self, plugin: &str, reason: &'static str) {
+    pub(super) fn refused(&self, plugin: &str, reason: ConditionReason) {
         *self.0.lock().refusals.entry((plugin.to_owned(), reason)).or_default() += 1;
     }
 
@@ -49,7 +49,7 @@ impl Counts {
     pub(super) fn passed(&self, stages: &[(Stage, Duration)]) {
         let mut totals = self.0.lock();
         for (stage, took) in stages {
-            let (count, sum) = totals.stages.entry(*stage).or_default();
+            let (count, sum) = totals.stages.entry(stage.clone()).or_default();
             *count += 1;
             *sum += *took;
         }
@@ -74,7 +74,7 @@ impl Counts {
             ("orlop_plugin_refusals_total", "Revisions that were refused.", &totals.refusals),
         ] {
             for ((plugin, reason), count) in counts {
-                out.counter(name, help, &[("plugin", plugin), ("reason", reason)], *count);
+                out.counter(name, help, &[("plugin", plugin), ("reason", reason.as_str())], *count);
             }
         }
         for (stage, (count, sum)) in &totals.stages {
@@ -106,7 +106,11 @@ impl PluginManager {
             out.gauge(
                 "orlop_plugin_stage",
                 "The stage and state of a plugin's newest revision. The value is always 1.",
-                &[("plugin", name), ("stage", standing.stage.as_str()), ("state", standing.state.as_str())],
+                &[
+                    ("plugin", name),
+                    ("stage", standing.stages.current.as_str()),
+                    ("state", standing.state.as_str()),
+                ],
                 1,
             );
         }

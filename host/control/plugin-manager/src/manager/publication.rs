@@ -3,6 +3,7 @@
 use super::PluginManager;
 use super::lifecycle::{Lifecycle, enforcement};
 use super::observed::Observed;
+use orlop_apimachinery::ErrorChain;
 use orlop_client::{Cache, Delta};
 use orlop_plugin::Kind;
 use orlop_plugin_set::planner::Roles;
@@ -32,7 +33,9 @@ impl PluginManager {
             Some(Ok(observed)) => {
                 drop(self.observed.lock().insert(object.name().to_owned(), Arc::new(observed)))
             }
-            Some(Err(error)) => tracing::error!(plugin = object.name(), %error, "cannot parse the Plugin"),
+            Some(Err(error)) => {
+                tracing::error!(plugin = object.name(), error = %ErrorChain(&error), "cannot parse the Plugin")
+            }
             None => drop(self.observed.lock().remove(object.name())),
         }
         self.publish_if_outdated();

@@ -6,45 +6,34 @@
 //! Anyone who may create these objects can choose a revision's name. Only those whose owner has the plugin's UID count,
 //! and their content is always staged as untrusted user input.
 
+mod content;
+
 use super::lifecycle::Records;
-use orlop_apimachinery::{Gvr, Object, Reason, Status};
-use orlop_client::{
-    ApiClient, ApiError, Cache, DeleteOptions, Informer, ListOptions, PatchType, ResourceRef, WriteOptions,
-};
+use content::Content;
+use orlop_apimachinery::{ErrorChain, Object, Reason, Status};
+use orlop_client::{Api, ApiClient, ApiError, Cache, Informer, ListOptions, Patch};
 use orlop_plugin::Digest;
+use orlop_plugin_api::{PluginRevision, RevisionStatus, Stage};
 use orlop_plugin_set::Facts;
 use orlop_plugin_set::object::{Fetched, PluginSpec, unpack_text};
+use orlop_types::resources::PLUGIN_REVISIONS;
+use orlop_types::{Decode, kind};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::btree_map::Entry;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// `pluginrevisions.orlop.dev`
-pub(crate) static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
-
 /// The label that holds a hash of a revision's content.
 const CONTENT: &str = "orlop.dev/content";
-/// An entry in the `limits` of a revision with `namespaces`. It is part of the content label, so without it every
-/// confined plugin would get a new revision.
-const CONFINED: &str = "confined";
 const INDEX: &str = "plugin";
 const BY_DIGEST: &str = "digest";
 /// Largest number of a revision.
 const MAX_NUMBER: u64 = 1 << 53;
 /// The number of names to try for a revision if others are taken.
 const MAX_ATTEMPTS: usize = 16;
-
-/// The stage of a revision that is no longer in use.
-const RETIRED: &str = "Retired";
-/// The stage of a refused revision.
-pub(super) const REFUSED: &str = "Refused";
-/// The stage of an abandoned or rolled-back revision.
-pub(super) const ROLLED_BACK: &str = "RolledBack";
-const FINAL_STAGES: [&str; 3] = [RETIRED, REFUSED, ROLLED_BACK];
 
 /// Name of the object.
 pub(crate) fn name(plugin: &str, number: u64) -> String {
@@ -58,7 +47,7 @@ pub(super) struct RevisionStore {
     /// Revisions that were created here and may not be cached yet.
     made: Mutex<HashMap<String, Arc<Object>>>,
     /// Statuses by plugin and number.
-    told: Mutex<HashMap<String, BTreeMap<u64, Value>>>,
+    told: Mutex<HashMap<String, BTreeMap<u64, RevisionStatus>>>,
 }
 
 impl RevisionStore {
@@ -68,7 +57,7 @@ impl RevisionStore {
         changed: Arc<Notify>,
         cancel: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let informer = Informer::new(client.clone(), REVISIONS.clone(), ListOptions::default())
+        let informer = Informer::new(client.clone(), PLUGIN_REVISIONS.clone(), ListOptions::default())
             .with_index(INDEX, Box::new(|o: &Object| vec![plugin_of(o)]))
             .with_index(BY_DIGEST, Box::new(|o: &Object| digest_of(o).into_iter().collect()))
             .with_handler(Box::new(move |delta| {
@@ -149,7 +138,7 @@ impl RevisionStore {
     pub(super) async fn fetch(&self, plugin: &str, number: u64) {
         let name = name(plugin, number);
         if self.cache.get("", &name).is_none()
-            && let Ok(object) = self.client.get(ResourceRef::new(&REVISIONS, "", &name)).await
+            && let Ok(object) = self.api().undecoded().get(&name).await
         {
             self.made.lock().insert(name, object);
         }
@@ -157,12 +146,12 @@ impl RevisionStore {
 
     /// Returns the number of the revision with these facts, if it exists.
     pub(super) fn number(&self, plugin: &Object, facts: &Facts) -> Option<u64> {
-        labelled(&self.all(plugin.name()), plugin.uid(), &content_labels(&body(plugin.name(), facts)))
+        labelled(&self.all(plugin.name()), plugin.uid(), &Content::new(plugin.name(), facts).labels())
     }
 
     /// Returns the number of the revision with these facts, creating it if necessary.
     pub(super) async fn record(&self, plugin: &Object, facts: &Facts) -> Result<u64, ApiError> {
-        let labels = content_labels(&body(plugin.name(), facts));
+        let labels = Content::new(plugin.name(), facts).labels();
         for _ in 0..MAX_ATTEMPTS {
             let all = self.all(plugin.name());
             if let Some(number) = labelled(&all, plugin.uid(), &labels) {
@@ -174,7 +163,7 @@ impl RevisionStore {
                 return Ok(number);
             }
         }
-        let taken = Status::already_exists(&REVISIONS, &name(plugin.name(), 0));
+        let taken = Status::already_exists(&PLUGIN_REVISIONS, &name(plugin.name(), 0));
         Err(taken.into())
     }
 
@@ -190,12 +179,10 @@ impl RevisionStore {
     /// Creates revision `number`. Returns `false` if its name is taken.
     async fn create(&self, plugin: &Object, facts: &Facts, number: u64) -> Result<bool, ApiError> {
         let name = name(plugin.name(), number);
-        let mut spec = body(plugin.name(), facts);
-        let [content, _] = content_labels(&spec);
-        spec["revision"] = json!(number);
-        if let Some(module) = &facts.packed {
-            spec["module"] = json!(module);
-        }
+        let mut spec = Content::new(plugin.name(), facts);
+        let [content, _] = spec.labels();
+        spec.revision = Some(number);
+        spec.module.clone_from(&facts.packed);
 
         let object = json!({
             "apiVersion": "orlop.dev/v1",
@@ -211,11 +198,10 @@ impl RevisionStore {
             "spec": spec,
         });
 
-        let at = ResourceRef::new(&REVISIONS, "", "");
-        match self.client.create(at, object.to_string().into(), &options()).await {
+        match self.api().create(&object).await {
             // Another master created it, and it is not cached yet.
             Err(error) if error.is(Reason::AlreadyExists) => {
-                let made = self.client.get(ResourceRef::new(&REVISIONS, "", &name)).await?;
+                let made = self.api().undecoded().get(&name).await?;
                 self.made.lock().insert(name, made);
                 Ok(false)
             }
@@ -231,12 +217,11 @@ impl RevisionStore {
         let idle: Vec<u64> = self.owned(plugin, uid).into_keys().filter(|n| !used.contains(n)).collect();
         for number in idle.iter().take(idle.len().saturating_sub(keep)) {
             let name = name(plugin, *number);
-            match self.client.delete(ResourceRef::new(&REVISIONS, "", &name), &DeleteOptions::default()).await
-            {
-                Err(error) if !error.is_not_found() => {
+            match self.api().delete(&name).await {
+                Err(error) => {
                     tracing::warn!(plugin, revision = number, %error, "an old revision of a plugin could not be removed");
                 }
-                _ => _ = self.made.lock().remove(&name),
+                Ok(_) => _ = self.made.lock().remove(&name),
             }
         }
     }
@@ -247,28 +232,25 @@ impl RevisionStore {
         &self,
         plugin: &str,
         uid: &str,
-        mut stages: BTreeMap<u64, Value>,
+        mut stages: BTreeMap<u64, RevisionStatus>,
     ) -> Result<(), ApiError> {
         let all = self.owned(plugin, uid);
         if let Some(told) = self.told.lock().get_mut(plugin) {
             told.retain(|number, _| all.contains_key(number));
         }
         for (number, object) in &all {
-            let idle = || json!({ "stage": RETIRED, "message": "" });
-            if let Entry::Vacant(vacant) = stages.entry(*number)
-                && !self.is_over(plugin, *number, object)
-            {
-                vacant.insert(idle());
+            if !stages.contains_key(number) && !self.is_over(plugin, *number, object) {
+                stages
+                    .insert(*number, RevisionStatus { stage: Some(Stage::Retired), message: String::new() });
             }
         }
+
         for (number, status) in stages.into_iter().filter(|(n, _)| all.contains_key(n)) {
             let name = name(plugin, number);
             if self.told.lock().get(plugin).and_then(|told| told.get(&number)) == Some(&status) {
                 continue;
             }
-            let at = ResourceRef::new(&REVISIONS, "", &name).subresource("status");
-            let patch = json!({ "status": status });
-            match self.client.patch(at, PatchType::Merge, patch.to_string().into(), &options()).await {
+            match self.api().patch_status(&name, Patch::merge(json!({ "status": status }))).await {
                 Err(error) if !error.is_not_found() => return Err(error),
                 _ => {}
             }
@@ -279,13 +261,16 @@ impl RevisionStore {
 
     /// Whether an unused revision's status already shows a final stage.
     fn is_over(&self, plugin: &str, number: u64, object: &Object) -> bool {
-        let over = |status: &Value| {
-            status.get("stage").and_then(Value::as_str).is_some_and(|s| FINAL_STAGES.contains(&s))
-        };
-        match self.told.lock().get(plugin).and_then(|told| told.get(&number)) {
-            Some(told) => over(told),
-            None => object.to_value().get("status").is_some_and(over),
-        }
+        let written = self.told.lock().get(plugin).and_then(|told| told.get(&number).cloned());
+        let status = written.or_else(|| Some(Summary::of(object)?.status));
+        matches!(
+            status.and_then(|status| status.stage),
+            Some(Stage::Retired | Stage::Refused | Stage::RolledBack)
+        )
+    }
+
+    fn api(&self) -> Api<'_, PluginRevision> {
+        Api::all(&*self.client).with_field_manager(super::report::MANAGER)
     }
 
     /// Forgets a deleted plugin.
@@ -305,23 +290,10 @@ impl Records for RevisionStore {
     }
 }
 
-/// Returns the value of the content label, and the one that 0.1.0 wrote, which includes the name of the signing key.
-fn content_labels(body: &Value) -> [String; 2] {
-    let mut unnamed = body.clone();
-    if let Some(signature) = unnamed.get_mut("signature").and_then(Value::as_object_mut) {
-        signature.remove("signedBy");
-    }
-    [&unnamed, body].map(|body| Digest::of(body.to_string().as_bytes()).hex().chars().take(40).collect())
-}
-
 /// Returns the newest revision of the `Plugin` with this UID that has one of these content labels.
 fn labelled(all: &BTreeMap<u64, Arc<Object>>, uid: &str, labels: &[String]) -> Option<u64> {
     let matches = |object: &Object| labels.iter().any(|label| object.label(CONTENT) == Some(label));
     all.iter().rfind(|(_, object)| is_owned(object, uid) && matches(object)).map(|(number, _)| *number)
-}
-
-fn options() -> WriteOptions {
-    WriteOptions { field_manager: super::report::MANAGER.to_owned(), ..WriteOptions::default() }
 }
 
 /// Parses the plugin and the number from the object's name.
@@ -333,48 +305,18 @@ fn parts(object: &Object) -> (&str, u64) {
 /// Returns the spec that a revision records, and its module if it holds one.
 pub(crate) fn read(object: &Object) -> Option<(PluginSpec, Option<Fetched>)> {
     let (plugin, number) = parts(object);
-    let mut value = object.to_value();
-    let spec = value.get_mut("spec")?.take();
-    let message = (spec.get("plugin").and_then(Value::as_str), spec.get("revision").and_then(Value::as_u64));
-    if message != (Some(plugin), Some(number)) {
-        return None;
-    }
-    let field = |name: &str| spec.get(name).filter(|v| !v.is_null()).cloned();
-    let mut asked = json!({});
-    for name in [
-        "source",
-        "digest",
-        "config",
-        "grants",
-        "failurePolicy",
-        "limits",
-        "namespaceSelector",
-        "objectSelector",
-        "endpoints",
-        "namespaces",
-        "audit",
-    ] {
-        if let Some(value) = field(name) {
-            asked[name] = value;
-        }
-    }
-    if asked.get("namespaces").is_some()
-        && let Some(limits) = asked["limits"].as_object_mut()
-    {
-        limits.remove(CONFINED);
-    }
-    let signature = spec.pointer("/signature/value").and_then(Value::as_str).unwrap_or_default();
-    let mut spec_of = PluginSpec { signature: signature.to_owned(), ..serde_json::from_value(asked).ok()? };
-    spec_of.check().ok()?;
+    let mut content = Content::of(object).filter(|it| it.plugin == plugin && it.revision == Some(number))?;
+    let module = content.module.take();
+    let mut spec = content.into_spec();
+    spec.check().ok()?;
 
     // A built-in module is only ever taken from the binary, although another release may have recorded it.
-    if spec_of.is_builtin() {
-        spec_of.digest.clear();
+    if spec.is_builtin() {
+        spec.digest.clear();
     }
-    let module = spec.get("module").and_then(Value::as_str);
-    let module = module.filter(|m| !m.is_empty() && !spec_of.is_builtin() && !spec_of.source.has_chunks());
-    let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
-    Some((spec_of, kept))
+    let module = module.filter(|text| !text.is_empty() && !spec.is_builtin() && !spec.source.has_chunks());
+    let kept = module.and_then(|text| unpack_text(&text).ok()).map(Fetched::owned);
+    Some((spec, kept))
 }
 
 /// Whether it belongs to the `Plugin` with this uid.
@@ -387,64 +329,35 @@ fn plugin_of(object: &Object) -> String {
     parts(object).0.to_owned()
 }
 
-/// Returns the digest of the revision's module without parsing the module itself.
+/// A PluginRevision without its module.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Summary {
+    spec: SummarySpec,
+    status: RevisionStatus,
+}
+
+kind!(Summary, PLUGIN_REVISIONS);
+
+#[derive(Default, Deserialize)]
+struct SummarySpec {
+    digest: Option<String>,
+}
+
+impl Summary {
+    fn of(object: &Object) -> Option<Self> {
+        Self::decode(object)
+            .inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "ignoring a revision"))
+            .ok()
+    }
+}
+
 fn digest_of(object: &Object) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Revision {
-        spec: Spec,
-    }
-    #[derive(Deserialize)]
-    struct Spec {
-        digest: String,
-    }
-    object.parse::<Revision>().ok().map(|revision| revision.spec.digest)
+    Summary::of(object)?.spec.digest
 }
 
 pub(crate) fn number_of(object: &Object) -> u64 {
     parts(object).1
-}
-
-/// Returns `spec` without number and module, which is what revisions are compared by.
-fn body(plugin: &str, facts: &Facts) -> Value {
-    let spec = &facts.spec;
-    let mut source = json!(spec.source);
-    if source.get("inline").is_some() {
-        // The bytes are in `module`.
-        source["inline"] = json!("");
-    }
-    let mut body = json!({
-        "plugin": plugin,
-        "kind": facts.kind.as_str(),
-        "world": facts.world,
-        "source": source,
-        "digest": facts.digest.to_string(),
-    });
-    let mut optional = |name: &str, value: Option<Value>| {
-        if let Some(value) = value {
-            body[name] = value;
-        }
-    };
-    optional("config", spec.config.clone());
-    optional("grants", spec.grants.as_ref().map(|g| json!(g)));
-    optional("failurePolicy", spec.failure_policy.as_ref().map(|p| json!(p)));
-    optional("namespaces", spec.namespaces.as_ref().map(|namespaces| json!(namespaces)));
-    optional("audit", spec.audit.as_ref().map(|audit| json!(audit)));
-    optional("limits", spec.limits.clone());
-    optional("endpoints", (!spec.endpoints.is_empty()).then(|| json!(spec.endpoints)));
-    optional("namespaceSelector", spec.namespace_selector.clone());
-    optional("objectSelector", spec.object_selector.clone());
-    optional(
-        "signature",
-        facts.signature.as_ref().map(|s| match &facts.signed_by {
-            Some(key) => json!({ "value": s, "signedBy": key }),
-            None => json!({ "value": s }),
-        }),
-    );
-    if spec.namespaces.is_some() {
-        body["limits"] = json!(spec.limits().unwrap_or_default());
-        body["limits"][CONFINED] = true.into();
-    }
-    body
 }
 
 #[cfg(test)]
@@ -456,7 +369,7 @@ mod tests {
     async fn a_revision_that_is_deleted_before_the_next_read_is_forgotten() {
         let api = MemoryApi::new();
         let revision = json!({ "apiVersion": "orlop.dev/v1", "kind": "PluginRevision", "metadata": { "name": "mine-1" } });
-        api.put(&REVISIONS, revision).unwrap();
+        api.put(&PLUGIN_REVISIONS, revision).unwrap();
 
         // The informer is not running yet, so the store keeps its own copy.
         let (store, informer) = RevisionStore::new(api.client(), Arc::default(), CancellationToken::new());
@@ -465,8 +378,7 @@ mod tests {
 
         let delete = async {
             store.synced().await;
-            let at = ResourceRef::new(&REVISIONS, "", "mine-1");
-            api.client().delete(at, &DeleteOptions::default()).await.unwrap();
+            store.api().delete("mine-1").await.unwrap();
             eventually("the cache has seen the deletion", || store.cache.is_empty()).await.unwrap();
         };
         tokio::select! {

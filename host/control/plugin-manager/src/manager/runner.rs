@@ -10,19 +10,20 @@ use super::jobs::Finished;
 use super::lifecycle::{Event, Lifecycle, Version, finalizers};
 use super::observed::Observed;
 use super::reconfiguration::Reconfiguration;
-use super::report::{self, PluginStatus, Reporter};
+use super::report::writer::StatusWriter;
+use super::report::{self, PluginReport};
 use super::revisions::RevisionStore;
 use super::{PluginManager, confinement};
 use crate::chunk_collector;
 use crate::finalizers::deleted::DeletedPlugins;
 use crate::finalizers::tracker::Tracker;
 use orlop_apimachinery::Reason;
-use orlop_client::{
-    ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, ResourceRef, WriteOptions,
-};
+use orlop_client::{Api, ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions};
 use orlop_plugin::Kind;
+use orlop_plugin_api::{Plugin, labels};
 use orlop_plugin_set::PluginProvider;
-use orlop_plugin_set::object::{BUILTIN_LABEL, PLUGINS, PluginSpec, is_unmodified_builtin};
+use orlop_plugin_set::object::{PluginSpec, is_unmodified_builtin};
+use orlop_types::resources::PLUGINS;
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -100,7 +101,7 @@ impl PluginManager {
             deleted.run(&*self, client.clone(), events.clone(), cancel.clone()).await;
         };
 
-        let reporter = Reporter::new(client.clone(), events.clone());
+        let reporter = StatusWriter::new(client.clone(), events.clone());
         let runner = Runner {
             manager: &self,
             client: client.clone(),
@@ -133,7 +134,7 @@ impl PluginManager {
 }
 
 impl Runner<'_> {
-    async fn work(mut self, mut reporter: Reporter) {
+    async fn work(mut self, mut reporter: StatusWriter) {
         let manager = self.manager;
         let mut policies = manager.policy.clone();
         let mut policy = policies.borrow().clone();
@@ -179,7 +180,7 @@ impl Runner<'_> {
     }
 
     /// Brings all plugins up to date. Returns whether all writes succeeded.
-    async fn pass(&mut self, reporter: &mut Reporter) -> bool {
+    async fn pass(&mut self, reporter: &mut StatusWriter) -> bool {
         let manager = self.manager;
         let mut names = std::mem::take(&mut *self.dirty.lock());
         names.append(&mut self.uncreated);
@@ -210,19 +211,19 @@ impl Runner<'_> {
     }
 
     /// Also follows the stranded finalizers, so that no status reports an activation without them.
-    fn statuses(&mut self) -> Vec<(String, PluginStatus)> {
+    fn statuses(&mut self) -> Vec<(String, PluginReport)> {
         let cx = self.manager.context(None);
         let plugins = self.manager.plugins.lock();
         let mut statuses: Vec<_> =
             plugins.iter().map(|(name, life)| (name.clone(), self.manager.status(name, life, &cx))).collect();
 
-        let led = plugins.values().zip(&statuses).filter(|(_, (_, status))| status.leads);
+        let led = plugins.values().zip(&statuses).filter(|(_, (_, status))| status.leads());
         let stranded =
             led.flat_map(|(life, (_, status))| finalizers::stranded(life, &status.finalizers, &cx));
         self.finalizers.follow(stranded.collect());
 
         for (life, (_, status)) in plugins.values().zip(&mut statuses) {
-            status.stranded = self.finalizers.summary(life.uid());
+            status.findings.stranded = self.finalizers.summary(life.uid());
         }
         statuses
     }
@@ -246,7 +247,8 @@ impl Runner<'_> {
         };
 
         // The object belongs to a member that runs this built-in plugin, or did.
-        let is_foreign = object.label(BUILTIN_LABEL).is_some() && self.manager.stager.excludes_builtin(name);
+        let is_foreign =
+            object.label(labels::BUILTIN).is_some() && self.manager.stager.excludes_builtin(name);
         if is_foreign && is_unmodified_builtin(&object) {
             return self.remove(name);
         }
@@ -278,12 +280,11 @@ impl Runner<'_> {
             return;
         };
 
-        let metadata = json!({ "name": name, "labels": { BUILTIN_LABEL: "true" } });
+        let metadata = json!({ "name": name, "labels": { labels::BUILTIN: "true" } });
         let object =
             json!({ "apiVersion": "orlop.dev/v1", "kind": "Plugin", "metadata": metadata, "spec": spec });
-        let options = WriteOptions { field_manager: report::MANAGER.to_owned(), ..WriteOptions::default() };
         let created =
-            self.client.create(ResourceRef::new(&PLUGINS, "", ""), object.to_string().into(), &options).await;
+            Api::<Plugin>::all(&*self.client).with_field_manager(report::MANAGER).create(&object).await;
         if let Some(error) = created.err().filter(|error| !error.is(Reason::AlreadyExists)) {
             tracing::warn!(plugin = name, %error, "failed to create the object of a built-in plugin");
             self.uncreated.insert(name.to_owned());

@@ -9,21 +9,18 @@ use crate::environment::{Environment, Revision};
 use crate::modules::ModuleStore;
 use orlop_client::ApiClient;
 use orlop_plugin::{Compiled, Kind, Manifest, PluginError, PluginOptions, Runtime, World};
+use orlop_plugin_api::Stage;
 use orlop_plugin_set::access::{Access, Reader};
 use orlop_plugin_set::custom_metrics::CustomMetrics;
 use orlop_plugin_set::declarations::resolve_grants;
 use orlop_plugin_set::discovery::Discovery;
 use orlop_plugin_set::health::Health;
-use orlop_plugin_set::interpreter;
-use orlop_plugin_set::manifest_names;
 use orlop_plugin_set::names::{NameRegistry, Names};
 use orlop_plugin_set::object::{
     FetchError, Fetched, Module, PluginSpec, Program, SpecError, StageError, pack,
 };
-use orlop_plugin_set::policy::PluginName;
-use orlop_plugin_set::policy::PluginPolicy;
-use orlop_plugin_set::sections;
-use orlop_plugin_set::{ActivePlugin, Facts};
+use orlop_plugin_set::policy::{PluginName, PluginPolicy};
+use orlop_plugin_set::{ActivePlugin, Facts, interpreter, manifest_names, sections};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,71 +35,18 @@ const MAX_INLINE: usize = 4 << 20;
 /// No attempt is made to compress a larger module to [`MAX_PACKED`].
 const MAX_PACKABLE: usize = 16 << 20;
 
-/// The lifecycle stage of a revision.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stage {
-    /// A program waits for this master's build of its interpreter.
-    Interpreter,
-    /// The module is being fetched.
-    #[default]
-    Fetch,
-    /// Digest, signature, manifest, permissions and configuration are checked.
-    Verify,
-    /// The module is compiled or loaded from the cache.
-    Compile,
-    /// The imports are resolved.
-    Link,
-    /// An instance is created and runs its self-test.
-    SelfTest,
-    /// More instances are created, so that the first call is fast.
-    Warm,
-    /// The revision is called with real input, without effect.
-    Trial,
-    /// The revision is called, and its results are compared.
-    Shadow,
-    /// The revision decides a share of the inputs.
-    Canary,
-    /// The revision decides all inputs.
-    Active,
-    /// The revision finishes its calls in progress.
-    Drain,
-    /// The revision is ready to take over again.
-    Standby,
-}
-
-impl Stage {
-    /// Returns the name used in the status.
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Interpreter => "Interpreter",
-            Self::Fetch => "Fetch",
-            Self::Verify => "Verify",
-            Self::Compile => "Compile",
-            Self::Link => "Link",
-            Self::SelfTest => "SelfTest",
-            Self::Warm => "Warm",
-            Self::Trial => "Trial",
-            Self::Shadow => "Shadow",
-            Self::Canary => "Canary",
-            Self::Active => "Active",
-            Self::Drain => "Drain",
-            Self::Standby => "Standby",
+/// Describes what happens in a stage before activation.
+pub(super) const fn activity(stage: &Stage) -> &'static str {
+    match stage {
+        Stage::Interpreter => {
+            "this revision has no effect until its interpreter is ready, which takes a few minutes on a master \
+             that was built from source"
         }
-    }
-
-    /// Describes what happens in a stage before activation.
-    pub(super) const fn activity(self) -> &'static str {
-        match self {
-            Self::Interpreter => {
-                "this revision has no effect until its interpreter is ready, which takes a few minutes on a master \
-                 that was built from source"
-            }
-            Self::Fetch => "fetching the module",
-            Self::Verify => "verifying the module",
-            Self::Compile => "compiling the module",
-            Self::Trial => "trying the revision on existing objects",
-            _ => "starting the plugin",
-        }
+        Stage::Fetch => "fetching the module",
+        Stage::Verify => "verifying the module",
+        Stage::Compile => "compiling the module",
+        Stage::Trial => "trying the revision on existing objects",
+        _ => "starting the plugin",
     }
 }
 
@@ -131,15 +75,14 @@ impl Progress {
     fn enter(&self, stage: Stage) {
         let mut state = self.0.lock();
         let now = Instant::now();
-        let before = state.stage;
+        let before = std::mem::replace(&mut state.stage, stage);
         if let Some(since) = state.since.replace(now) {
             state.passed.push((before, now - since));
         }
-        state.stage = stage;
     }
 
     pub(super) fn stage(&self) -> Stage {
-        self.0.lock().stage
+        self.0.lock().stage.clone()
     }
 
     /// Returns the stages that were passed, with their durations.

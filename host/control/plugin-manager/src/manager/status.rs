@@ -1,22 +1,22 @@
 //! Adds to a lifecycle's status what depends on the rest of the master: profiles, planners, the policy and endpoints.
 
-use super::PluginManager;
-use super::endpoints;
 use super::lifecycle::{self, Context, Lifecycle};
-use super::report::{PluginStatus, State};
+use super::report::PluginReport;
+use super::{PluginManager, endpoints};
 use orlop_plugin::Kind;
+use orlop_plugin_api::PluginState;
 use orlop_plugin_set::policy::admission::{IGNORES_FAILURES, is_on_by_default};
 use orlop_plugin_set::{FailurePolicy, PluginProvider};
 
 impl PluginManager {
-    pub(super) fn status(&self, name: &str, life: &Lifecycle, cx: &Context<'_>) -> PluginStatus {
+    pub(super) fn status(&self, name: &str, life: &Lifecycle, cx: &Context<'_>) -> PluginReport {
         let mut status = lifecycle::status::describe(life, &self.stager.discovery, cx);
         let is_embedded = |kind| self.stager.names.embedded_of_kind(kind).any(|embedded| embedded == name);
 
         if life.kind() == Some(Kind::Scheduler) {
             let config = self.profiles.lock();
-            status.note_profiles(config.profiles.get(&status.plugin));
-            if let Some(reasons) = config.uncalled.get(&status.plugin) {
+            status.note_profiles(config.profiles.get(&status.names.plugin));
+            if let Some(reasons) = config.uncalled.get(&status.names.plugin) {
                 status.note_uncalled(&reasons.join("; "));
             }
         }
@@ -41,17 +41,17 @@ impl PluginManager {
         {
             status.note_uncalled(&format!("the plugin is not called: {reason}"));
         }
-        if is_embedded(Kind::Admission) && is_on_by_default(&status.plugin) {
-            status.weakened = weakening(life, &status, cx).map(str::to_owned);
+        if is_embedded(Kind::Admission) && is_on_by_default(&status.names.plugin) {
+            status.findings.weakened = weakening(life, &status, cx).map(str::to_owned);
         }
-        status.replaces = life.active().and_then(|active| self.stager.replaceable.describe(active));
+        status.findings.replaces = life.active().and_then(|active| self.stager.replaceable.describe(active));
 
         // A leader whose watch of the Leases lags would take new members for departed ones.
         let may_prune = self.stager.environment.prunes_reports && self.masters().is_live();
-        let problems = endpoints::own_problems(&self.stager.endpoints, life, status.leads);
+        let problems = endpoints::own_problems(&self.stager.endpoints, life, status.leads());
         lifecycle::summary::summarize(life, &mut status, problems, may_prune, cx);
 
-        if status.leads {
+        if status.leads() {
             endpoints::note(&self.stager.endpoints, life, &mut status, cx);
             self.note_registration(life, &mut status);
         }
@@ -60,9 +60,9 @@ impl PluginManager {
 }
 
 /// Why a built-in admission plugin does not protect the cluster.
-fn weakening(life: &Lifecycle, status: &PluginStatus, cx: &Context<'_>) -> Option<&'static str> {
+fn weakening(life: &Lifecycle, status: &PluginReport, cx: &Context<'_>) -> Option<&'static str> {
     let Some(active) = life.active() else {
-        return (status.state == State::Disabled).then_some("spec.enabled is false");
+        return (status.state == PluginState::Disabled).then_some("spec.enabled is false");
     };
 
     let selection = active.facts.spec.selection().unwrap_or_default();

@@ -3,14 +3,16 @@
 //! A failed trial is kept in the status, and holds on every master until the spec or the plugin changes. The pods may be gone
 //! later, and a second trial would then pass.
 
-use crate::acceptance::{Acceptance, Watched, condition, failed_trial, specs};
+use crate::acceptance::{Acceptance, Watched, failed_trial, specs, status};
+use crate::condition::Statement;
 use crate::manager::PluginManager;
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_plugin::Kind;
+use orlop_plugin_api::{Condition, ConditionReason, ConditionType};
 use orlop_plugin_set::PluginProvider;
-use orlop_plugin_set::trial::{FAILURES_TOLERATED, INPUTS_HANDLED};
 use orlop_scheduler::plan::UnusablePlugins;
 use orlop_scheduler::{EffectiveConfig, Scheduler, SchedulerError, TrialFailures};
+use orlop_types::ConditionStatus;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,13 +82,17 @@ async fn report(objects: &Watched, object: &Object, outcome: &Outcome, effective
 }
 
 /// Returns the condition that reports tolerated failures.
-fn warning(object: &Object, outcome: &Outcome) -> Option<Value> {
+fn warning(object: &Object, outcome: &Outcome) -> Option<Condition> {
     let Outcome::Applied(tolerated) = outcome else { return None };
     let messages: Vec<_> = tolerated.iter().map(|it| format!("{}: {}", it.name, it.message)).collect();
+    if messages.is_empty() {
+        return None;
+    }
 
-    let old = &object.value_at("status.conditions")[1];
-    (!messages.is_empty())
-        .then(|| condition(object, old, INPUTS_HANDLED, "False", FAILURES_TOLERATED, &messages.join("; ")))
+    let reason = ConditionReason::FailuresTolerated;
+    let warning =
+        Statement::new(ConditionType::InputsHandled, ConditionStatus::False, reason, &messages.join("; "));
+    Some(warning.into_condition(object.meta().generation, status(object).find(&ConditionType::InputsHandled)))
 }
 
 /// A rejected spec is attempted again only with `retries`. Otherwise the write of its status would repeat its trial.

@@ -14,6 +14,7 @@ use orlop_policy_file::PolicyFile;
 use orlop_scheduler::{Clients, Scheduler, SchedulerOptions};
 use orlop_scheduler_adapter as scheduler;
 use orlop_scheduler_adapter::{ActiveSchedulerPlugins, DryRuns};
+use orlop_types::resources::SCHEDULER_PROFILES;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -110,7 +111,7 @@ impl Scheduling {
 
         let client = (self.clients)(PLUGIN_MANAGER);
         let objects =
-            Watched::start(client, "SchedulerProfile", "schedulerprofiles", &self.tasks, cancel.clone());
+            Watched::start(client, "SchedulerProfile", &SCHEDULER_PROFILES, &self.tasks, cancel.clone());
         let Some(objects) = objects.await else { return };
         let default_profile = self.secondary.clone().unwrap_or_else(|| "default-scheduler".to_owned());
         self.tasks

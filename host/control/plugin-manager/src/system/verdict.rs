@@ -3,10 +3,12 @@
 //! The leader writes its verdict, and the other masters follow that. Each has its own `plugins.yaml`, so one may be unable
 //! to. It then adds a condition of its own, which the leader repeats in its message.
 
-use crate::acceptance::{self, Acceptance, Watched, specs};
+use crate::acceptance::{Acceptance, Watched, specs, status};
+use crate::condition::Statement;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, text};
+use orlop_plugin_api::{ConditionReason, ConditionType};
 use orlop_plugin_set::masters::Masters;
+use orlop_types::ConditionStatus;
 use serde_json::Value;
 
 /// Follows the name of a master in the type of its condition.
@@ -23,17 +25,16 @@ pub(super) enum Verdict {
 impl Verdict {
     /// Returns the latest verdict, which may be about an earlier spec.
     pub(super) fn latest(object: &Object) -> Option<Self> {
-        match object.value_at("status")["conditions"][0]["reason"].as_str()? {
-            "Overridden" => Some(Self::Overridden),
-            "Refused" => Some(Self::Refused),
+        match status(object).conditions.first()?.reason {
+            ConditionReason::Overridden => Some(Self::Overridden),
+            ConditionReason::Refused => Some(Self::Refused),
             _ => Some(Self::Accepted),
         }
     }
 
     /// Returns the verdict on the current spec.
     pub(super) fn current(object: &Object) -> Option<Self> {
-        Self::latest(object)
-            .filter(|_| object.value_at("status")["observedGeneration"] == object.meta().generation)
+        Self::latest(object).filter(|_| status(object).observed_generation == object.meta().generation)
     }
 }
 
@@ -55,20 +56,20 @@ impl Outcome<'_> {
     }
 
     pub(super) async fn report_as_leader(self, objects: &Watched, object: &Object, masters: &Masters) {
-        let status = object.value_at("status");
+        let status = status(object);
         let members = masters.others();
-        let of_members: Vec<_> = items(&status["conditions"])
-            .filter_map(|condition| Some((text(&condition["type"]).strip_suffix(SUFFIX)?, condition)))
+        let of_members: Vec<_> = status
+            .conditions
+            .iter()
+            .filter_map(|condition| Some((condition.type_.as_str().strip_suffix(SUFFIX)?, condition)))
             .filter(|(name, _)| members.iter().any(|member| member.name == *name))
             .collect();
 
         let is_refused = matches!(self.acceptance, Acceptance::Refused(_));
         let own = self.difference(specs(object).1.as_ref()).filter(|_| is_refused);
         let own = own.map(|_| format!("master {} cannot apply status.accepted either", masters.identity()));
-        let current =
-            of_members.iter().filter(|(_, it)| it["observedGeneration"] == object.meta().generation);
-        let others = current
-            .map(|(name, condition)| format!("master {name} differs: {}", text(&condition["message"])));
+        let current = of_members.iter().filter(|(_, it)| it.observed_generation == object.meta().generation);
+        let others = current.map(|(name, condition)| format!("master {name} differs: {}", condition.message));
 
         let acceptance = self.acceptance.with_remarks(own.into_iter().chain(others));
         let conditions = of_members.into_iter().map(|(_, condition)| condition.clone()).collect();
@@ -81,18 +82,17 @@ impl Outcome<'_> {
         let claimed = specs(object).1.filter(|_| verdict != Verdict::Overridden);
         let difference = self.difference(claimed.as_ref());
 
-        let kind = format!("{}{SUFFIX}", masters.identity());
-        let mut status = object.value_at("status");
+        let type_ = ConditionType::from(format!("{}{SUFFIX}", masters.identity()).as_str());
         let (own, mut conditions): (Vec<_>, Vec<_>) =
-            items(&status["conditions"]).cloned().partition(|condition| condition["type"] == kind);
-        let old = own.first().unwrap_or(&Value::Null);
-        let new =
-            difference.map(|message| acceptance::condition(object, old, &kind, "False", "Differs", &message));
+            status(object).conditions.into_iter().partition(|condition| condition.type_ == type_);
+        let new = difference.map(|message| {
+            let statement = Statement::new(type_, ConditionStatus::False, ConditionReason::Differs, &message);
+            statement.into_condition(object.meta().generation, own.first())
+        });
 
         if new.as_ref() != own.first() {
             conditions.extend(new);
-            status["conditions"] = conditions.into();
-            objects.write_status(object, status).await;
+            objects.set_conditions(object, &conditions).await;
         }
     }
 }

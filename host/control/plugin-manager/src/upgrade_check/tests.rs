@@ -5,6 +5,7 @@ use crate::chunk_collector::tests::upload;
 use orlop_plugin_fixtures::admission;
 use orlop_plugin_set::object::{EmbeddedModule, pack};
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::{PLUGIN_REVISIONS, PLUGINS};
 use serde_json::{Value, json};
 
 fn retired() -> Vec<u8> {
@@ -38,7 +39,7 @@ fn cluster(spec: Value, status: Value, revisions: &[(Vec<u8>, Value)]) -> Memory
             source => spec["source"] = source.clone(),
         }
         let metadata = json!({"name": format!("door-{number}"), "ownerReferences": [owner]});
-        api.put(&REVISIONS, json!({"metadata": metadata, "spec": spec})).unwrap();
+        api.put(&PLUGIN_REVISIONS, json!({"metadata": metadata, "spec": spec})).unwrap();
     }
     api
 }

@@ -3,11 +3,11 @@
 use super::Access;
 use async_trait::async_trait;
 use orlop_apimachinery::{Gvr, UserInfo};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
-use serde_json::{Value, json};
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::authorization::v1::SubjectAccessReview;
+use orlop_types::prelude::*;
+use serde_json::json;
 use std::sync::Arc;
-
-static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
 
 /// Sends SubjectAccessReviews to an API server.
 pub struct Reviews(Arc<dyn ApiClient>);
@@ -50,8 +50,6 @@ impl Access for Reviews {
                 },
             },
         });
-        let at = ResourceRef::new(&REVIEWS, "", "");
-        let answer = self.0.create(at, review.to_string().into(), &WriteOptions::default()).await?;
-        Ok(answer.to_value().pointer("/status/allowed").and_then(Value::as_bool) == Some(true))
+        Ok(Api::<SubjectAccessReview>::all(&*self.0).review(&review).await?.status().allowed)
     }
 }

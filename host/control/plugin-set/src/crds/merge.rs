@@ -1,11 +1,11 @@
 //! Compares and merges the specs of CRDs, so that an update never makes the API server prune stored data.
 //!
-//! The module's spec is arbitrary JSON. Parts with the wrong shape are left for the API server to reject.
+//! The module's spec is arbitrary JSON. Its schemas stay JSON, and parts with the wrong shape are left
+//! for the API server to reject.
 
-use orlop_apimachinery::json::{items, text};
-use serde_json::{Map, Value};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
-const SCHEMA: &str = "/schema/openAPIV3Schema";
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 /// The flags without which values are pruned.
 const FLAGS: [&str; 3] = [PRESERVE, "x-kubernetes-embedded-resource", "nullable"];
@@ -20,30 +20,73 @@ pub(super) struct SchemaConflict {
     path: String,
 }
 
+/// The fields of a spec that are merged. Each of these types keeps its other fields in `rest`.
+#[derive(Serialize, Deserialize)]
+struct Spec {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    conversion: Option<Conversion>,
+    versions: Vec<Version>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Conversion {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    strategy: Option<String>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Version {
+    name: String,
+    served: bool,
+    storage: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subresources: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<Validation>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Validation {
+    #[serde(rename = "openAPIV3Schema", skip_serializing_if = "Option::is_none")]
+    root: Option<Value>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+impl Spec {
+    /// An update must not replace what it cannot compare.
+    fn stored(spec: &Value) -> Result<Self, SchemaConflict> {
+        Self::deserialize(spec).map_err(|_| SchemaConflict { path: "spec".to_owned() })
+    }
+}
+
 /// Returns `wanted`, with all versions and fields of `existing`.
 pub(super) fn updated(existing: &Value, wanted: &Value) -> Result<Value, SchemaConflict> {
-    let mut spec = wanted.clone();
-    keep_if_absent(&mut spec, existing, "conversion");
-    let is_converted = spec["conversion"]["strategy"] == "Webhook";
-    let Some(versions) = spec.get_mut("versions").and_then(Value::as_array_mut) else { return Ok(spec) };
+    let Ok(mut spec) = Spec::deserialize(wanted) else { return Ok(wanted.clone()) };
+    let existing = Spec::stored(existing)?;
+    spec.conversion = spec.conversion.or(existing.conversion);
 
-    for old in items(&existing["versions"]) {
-        let Some(new) = versions.iter_mut().find(|new| new["name"] == old["name"]) else {
-            let mut kept = old.clone();
-            kept["storage"] = false.into();
-            versions.push(kept);
+    for old in existing.versions {
+        let Some(new) = spec.versions.iter_mut().find(|new| new.name == old.name) else {
+            spec.versions.push(Version { storage: false, ..old });
             continue;
         };
 
-        keep_if_absent(new, old, "subresources");
-        if old["served"] == true {
-            new["served"] = true.into();
-        }
-        extend_version(new, old)?;
+        extend_version(new, &old)?;
+        new.served |= old.served;
+        new.subresources = new.subresources.take().or(old.subresources);
     }
 
     // Without a webhook, a write in any version prunes the fields that this version or the storage version lacks.
-    if !is_converted && let Some((first, others)) = versions.split_first_mut() {
+    let is_converted = spec.conversion.as_ref().is_some_and(|it| it.strategy.as_deref() == Some("Webhook"));
+    if !is_converted && let Some((first, others)) = spec.versions.split_first_mut() {
         for other in others.iter() {
             extend_version(first, other)?;
         }
@@ -51,33 +94,32 @@ pub(super) fn updated(existing: &Value, wanted: &Value) -> Result<Value, SchemaC
             extend_version(other, first)?;
         }
     }
-    Ok(spec)
+    Ok(json!(spec))
 }
 
 /// Returns a version or field of `wanted` that `existing` cannot store.
 pub(super) fn first_missing(existing: &Value, wanted: &Value) -> Result<Option<String>, SchemaConflict> {
-    for version in items(&wanted["versions"]).filter(|version| version["served"] == true) {
-        let same =
-            items(&existing["versions"]).find(|it| it["name"] == version["name"] && it["served"] == true);
-        let Some(same) = same else { return Ok(Some(text(&version["name"]).to_owned())) };
-        if let Some(path) = extend_version(&mut same.clone(), version)?.into_iter().next() {
+    let Ok(wanted) = Spec::deserialize(wanted) else { return Ok(None) };
+    let existing = Spec::stored(existing)?;
+
+    for version in wanted.versions.into_iter().filter(|version| version.served) {
+        let same = existing.versions.iter().find(|it| it.name == version.name && it.served);
+        let Some(same) = same else { return Ok(Some(version.name)) };
+        if let Some(path) = extend_version(&mut same.clone(), &version)?.into_iter().next() {
             return Ok(Some(path));
         }
     }
     Ok(None)
 }
 
-fn keep_if_absent(target: &mut Value, other: &Value, field: &str) {
-    if let (Some(target), Some(value)) = (target.as_object_mut(), other.get(field)) {
-        target.entry(field).or_insert_with(|| value.clone());
-    }
-}
-
 /// Returns the paths that it has added to `target`.
-fn extend_version(target: &mut Value, other: &Value) -> Result<Vec<String>, SchemaConflict> {
+fn extend_version(target: &mut Version, other: &Version) -> Result<Vec<String>, SchemaConflict> {
+    let target = target.schema.as_mut().and_then(|schema| schema.root.as_mut());
+    let schema = other.schema.as_ref().and_then(|schema| schema.root.as_ref());
+
     let mut added = Vec::new();
-    if let (Some(target), Some(schema)) = (target.pointer_mut(SCHEMA), other.pointer(SCHEMA)) {
-        extend(target, schema, text(&other["name"]), &mut added)?;
+    if let (Some(target), Some(schema)) = (target, schema) {
+        extend(target, schema, &other.name, &mut added)?;
     }
     Ok(added)
 }
@@ -89,8 +131,9 @@ fn extend(
     path: &str,
     added: &mut Vec<String>,
 ) -> Result<(), SchemaConflict> {
-    let is_wider = target["type"] == "number" && other["type"] == "integer";
-    if target["type"] != other["type"] && !is_wider || target.is_object() != other.is_object() {
+    let [own_type, other_type] = [&*target, other].map(|schema| &schema["type"]);
+    let is_wider = own_type == "number" && other_type == "integer";
+    if own_type != other_type && !is_wider || target.is_object() != other.is_object() {
         return Err(SchemaConflict { path: path.to_owned() });
     }
     let is_preserving = target[PRESERVE] == true;
@@ -155,7 +198,9 @@ fn preserve_new_fields(schema: &mut Map<String, Value>, old: &Value, is_resource
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use orlop_apimachinery::json::items;
+
+    const SCHEMA: &str = "/schema/openAPIV3Schema";
 
     fn object(properties: Value) -> Value {
         json!({ "type": "object", "properties": properties })

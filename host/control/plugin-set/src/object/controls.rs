@@ -3,17 +3,8 @@
 use super::PluginSpec;
 use orlop_apimachinery::Object;
 use orlop_plugin::Digest;
+pub use orlop_plugin_api::annotations::{PROMOTED, ROLLBACK, SKIP_TRIAL};
 use serde_json::json;
-
-/// The annotation that lets one generation skip its shadow and canary stages. See [`promotion`].
-pub const PROMOTED: &str = "orlop.dev/promoted";
-
-/// The annotation with which `spec.revision` lasts only until a field that it has reverted changes. See [`rollback`].
-pub const ROLLBACK: &str = "orlop.dev/rollback";
-
-/// The annotation that lets one revision decide without its [trial](crate::trial). See [`waiver`]. It is not in the spec,
-/// because a master refuses a spec with a field that its release does not know.
-pub const SKIP_TRIAL: &str = "orlop.dev/skip-trial";
 
 /// Returns the value of [`SKIP_TRIAL`], which identifies a module with the settings that its trial depends on.
 #[must_use]

@@ -4,8 +4,10 @@
 //! author chooses both, so a name that belongs to one plugin never refers to another.
 
 use super::{PluginPolicy, signature};
-use orlop_apimachinery::json::items;
 use orlop_plugin::{Kind, did_you_mean};
+use orlop_types::nullable;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -61,9 +63,44 @@ impl Owners {
     }
 }
 
+/// The parts of a PluginPolicy's spec that name plugins.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamesInSpec {
+    #[serde(deserialize_with = "nullable")]
+    admission: AdmissionNames,
+    #[serde(deserialize_with = "nullable")]
+    plugins: BTreeMap<String, Option<IgnoredAny>>,
+    #[serde(deserialize_with = "nullable")]
+    signatures: SignatureNames,
+}
+
+#[derive(Default, Deserialize)]
+struct AdmissionNames {
+    order: Option<Vec<String>>,
+    disabled: Option<Vec<String>>,
+}
+
+#[derive(Default, Deserialize)]
+struct SignatureNames {
+    rules: Option<Vec<RuleNames>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RuleNames {
+    plugins: Option<Vec<String>>,
+    require_signature: Option<bool>,
+}
+
 impl PluginPolicy {
     /// Describes each name in the spec of the PluginPolicy object that has no effect.
     pub fn ineffective_names(&self, spec: &Value, installed: &[InstalledPlugin]) -> Vec<String> {
+        let spec = match NamesInSpec::deserialize(spec) {
+            Ok(spec) => spec,
+            Err(error) => return vec![format!("cannot check the names in the spec: {error}")],
+        };
+
         let mut found = Vec::new();
         let mut find = |path: &str, name: &str, check: &dyn Fn(&InstalledPlugin) -> Option<String>| {
             let problem = match installed.iter().find(|it| self.owners.refers_to(name, it.name())) {
@@ -76,26 +113,27 @@ impl PluginPolicy {
             found.extend(problem.map(|problem| format!("spec.{path}: {name} {problem}")));
         };
 
-        for list in ["order", "disabled"] {
-            for name in items(&spec["admission"][list]).filter_map(Value::as_str) {
+        for (list, names) in [("order", &spec.admission.order), ("disabled", &spec.admission.disabled)] {
+            for name in names.iter().flatten() {
                 find(&format!("admission.{list}"), name, &|plugin| {
                     let is_other = plugin.kind.is_some_and(|kind| kind != Kind::Admission);
                     is_other.then(|| "is not an admission plugin".to_owned())
                 });
             }
         }
-        for name in spec["plugins"].as_object().into_iter().flat_map(|rules| rules.keys()) {
+        for name in spec.plugins.keys() {
             find("plugins", name, &|plugin| {
-                let is_overridden = plugin.manifest != *name && spec["plugins"][&plugin.manifest].is_object();
+                let is_overridden = plugin.manifest != *name
+                    && spec.plugins.get(&plugin.manifest).is_some_and(Option::is_some);
                 is_overridden
                     .then(|| format!("is the same plugin as {}, which overrides it", plugin.manifest))
             });
         }
-        for (index, rule) in items(&spec["signatures"]["rules"]).enumerate() {
-            let names = items(&rule["plugins"]).filter_map(Value::as_str);
+        for (index, rule) in spec.signatures.rules.iter().flatten().enumerate() {
+            let names = rule.plugins.iter().flatten().map(String::as_str);
             for name in names.filter(|name| !signature::is_pattern(name)) {
                 find(&format!("signatures.rules[{index}].plugins"), name, &|plugin| {
-                    let is_ignored = rule["requireSignature"] == false && plugin.object != name;
+                    let is_ignored = rule.require_signature == Some(false) && plugin.object != name;
                     is_ignored
                         .then(|| format!("can be exempted only by its object's name, {}", plugin.object))
                 });

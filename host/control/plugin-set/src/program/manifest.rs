@@ -1,5 +1,6 @@
 //! The manifest of a program: what the program describes, completed with a name and CRDs from its directory.
 
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -55,14 +56,28 @@ pub fn differences(described: &str, manifest: &Value) -> Result<Vec<String>, ser
     let added_crds = manifest[CRDS].as_array().into_iter().flatten().skip(declared_crds);
 
     // A build may choose both names, so neither is a difference, unless the program names its controller.
-    let name = manifest["controller"]["name"].as_str().unwrap_or_default();
+    let BuiltNames { name: plugin, controller } = BuiltNames::deserialize(manifest)?;
+    let name = controller.as_ref().and_then(|controller| controller.name.as_deref()).unwrap_or_default();
     let completion = Completion { name, overrides_name: true, crds: added_crds.cloned().collect() };
     let mut expected = complete(described, completion)?;
-    expected["name"] = manifest["name"].clone();
+    expected["name"] = plugin;
 
     let mut found = Vec::new();
     compare("", &expected, manifest, &mut found);
     Ok(found)
+}
+
+/// The names in a manifest that a build may have chosen.
+#[derive(Deserialize)]
+struct BuiltNames {
+    #[serde(default)]
+    name: Value,
+    controller: Option<ControllerName>,
+}
+
+#[derive(Deserialize)]
+struct ControllerName {
+    name: Option<String>,
 }
 
 fn compare(path: &str, program: &Value, manifest: &Value, found: &mut Vec<String>) {

@@ -4,15 +4,10 @@
 //! could have caused any object in those namespaces. A ClusterRoleBinding makes no tenant, because it covers `kube-system`.
 
 use super::{Attempt, SYSTEM_NAMESPACE};
-use orlop_apimachinery::json::{list, text};
-use orlop_apimachinery::{Gvr, Reason};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
-use serde_json::Value;
+use orlop_apimachinery::Reason;
+use orlop_client::{Api, ApiClient, ApiError};
+use orlop_types::rbac::v1::{self as rbac, ClusterRole, Role, RoleBinding, RoleRef};
 use std::collections::{BTreeMap, BTreeSet};
-
-pub(super) static ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
-pub(super) static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "roles");
-pub(super) static CLUSTER_ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles");
 
 /// The number of a namespace's RoleBindings whose roles are read. The others count as allowing a write, so that a tenant
 /// cannot make the trial time out.
@@ -43,18 +38,13 @@ impl Subject {
     }
 
     /// `namespace` is that of the RoleBinding, which is the default for a ServiceAccount.
-    fn new(subject: &Value, namespace: &str) -> Self {
-        let kind = text(&subject["kind"]);
-        let namespace = match (kind, text(&subject["namespace"])) {
+    fn new(subject: rbac::Subject, namespace: &str) -> Self {
+        let namespace = match (subject.kind.as_str(), subject.namespace.as_deref().unwrap_or_default()) {
             ("ServiceAccount", "") => namespace,
             ("ServiceAccount", own) => own,
             _ => "",
         };
-        Self {
-            kind: kind.to_owned(),
-            namespace: namespace.to_owned(),
-            name: text(&subject["name"]).to_owned(),
-        }
+        Self { namespace: namespace.to_owned(), kind: subject.kind, name: subject.name }
     }
 }
 
@@ -99,31 +89,26 @@ impl Tenants {
 }
 
 async fn writers(client: &dyn ApiClient, namespace: &str) -> Result<Vec<Subject>, ApiError> {
-    let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
-    let bindings = client.list(&ROLE_BINDINGS, &options).await?.items;
+    let bindings = Api::<RoleBinding>::namespaced(client, namespace).list().await?;
 
     let mut writers = Vec::new();
-    for (position, binding) in bindings.iter().enumerate() {
-        if position >= MAX_ROLES || allows_writes(client, namespace, &binding.value_at("roleRef")).await? {
-            let subjects = binding.value_at("subjects");
-            writers.extend(list(&subjects).iter().map(|subject| Subject::new(subject, namespace)));
+    for (position, binding) in bindings.into_iter().enumerate() {
+        if position >= MAX_ROLES || allows_writes(client, namespace, &binding.role_ref).await? {
+            let subjects = binding.subjects.into_iter().flatten();
+            writers.extend(subjects.map(|subject| Subject::new(subject, namespace)));
         }
     }
     Ok(writers)
 }
 
-async fn allows_writes(client: &dyn ApiClient, namespace: &str, role: &Value) -> Result<bool, ApiError> {
-    let name = text(&role["name"]);
-    let at = match text(&role["kind"]) {
-        "Role" => ResourceRef::new(&ROLES, namespace, name),
-        _ => ResourceRef::new(&CLUSTER_ROLES, "", name),
-    };
-    let rules = match client.get(at).await {
-        Ok(role) => role.value_at("rules"),
-        Err(error) if error.is_not_found() => return Ok(false),
-        Err(error) => return Err(error),
+async fn allows_writes(client: &dyn ApiClient, namespace: &str, role: &RoleRef) -> Result<bool, ApiError> {
+    let rules = match role.kind.as_str() {
+        "Role" => {
+            Api::<Role>::namespaced(client, namespace).get_opt(&role.name).await?.and_then(|it| it.rules)
+        }
+        _ => Api::<ClusterRole>::all(client).get_opt(&role.name).await?.and_then(|it| it.rules),
     };
 
-    let mut verbs = list(&rules).iter().flat_map(|rule| list(&rule["verbs"]));
-    Ok(verbs.any(|verb| matches!(text(verb), "create" | "update" | "patch" | "*")))
+    let mut verbs = rules.iter().flatten().flat_map(|rule| &rule.verbs);
+    Ok(verbs.any(|verb| matches!(verb.as_str(), "create" | "update" | "patch" | "*")))
 }

@@ -1,7 +1,7 @@
 //! Lists the input of a trial, and loads it into an engine.
 
 use orlop_apimachinery::{Gvr, Object, Reason};
-use orlop_client::{ApiClient, ApiError, ListOptions};
+use orlop_client::{Api, ApiClient, ApiError, ListOptions};
 use orlop_plugin_set::trial::TrialError;
 use orlop_scheduler::Engine;
 use orlop_scheduler::columns::{self, ColumnSet};
@@ -10,11 +10,9 @@ use orlop_scheduler::objects::WatchKey;
 use orlop_scheduler::profile::Profile;
 use orlop_scheduler::queue::Backoff;
 use orlop_scheduler::surroundings::Surrounding;
+use orlop_types::resources::{NODES, PODS};
 use std::sync::Arc;
 use std::time::Instant;
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// The columns that placed pods do not change.
 const NODE_COLUMNS: [usize; 5] =
@@ -61,8 +59,8 @@ pub(super) struct Related {
 
 /// As in the scheduler, a resource that is not served is empty.
 async fn list(client: &dyn ApiClient, gvr: &Gvr, options: &ListOptions) -> Result<Objects, ListError> {
-    match client.list(gvr, options).await {
-        Ok(list) => Ok(list.items),
+    match Api::dynamic(client, gvr, "").list_matching(options).await {
+        Ok(objects) => Ok(objects),
         Err(error) if error.is_not_found() => Ok(Vec::new()),
         Err(source) => Err(ListError::Request { resource: gvr.to_string(), source }),
     }

@@ -4,8 +4,8 @@
 //! names it.
 
 use super::Context;
-use crate::manager::observed::{Agreed, MasterReport, Observed};
-use crate::manager::report::State as Verdict;
+use crate::manager::observed::{Agreed, Observed};
+use orlop_plugin_api::{MasterReport, PluginState};
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::scope::Scope;
 use std::sync::Arc;
@@ -91,12 +91,12 @@ impl Agreement {
     }
 
     /// Whether the cluster has an active revision other than `active`.
-    pub(super) fn is_ahead_of(&self, active: Option<&Arc<ActivePlugin>>, verdict: Verdict) -> bool {
-        let is_own_build = self.observed.wants_builtin && verdict == Verdict::Active;
+    pub(super) fn is_ahead_of(&self, active: Option<&Arc<ActivePlugin>>, verdict: &PluginState) -> bool {
+        let is_own_build = self.observed.wants_builtin && *verdict == PluginState::Active;
         let is_current = |active: &Arc<ActivePlugin>| {
             self.is_agreed(active) || self.is_deciding() || active.builtin && is_own_build
         };
-        self.agreed.number() > 0 && verdict != Verdict::Disabled && !active.is_some_and(is_current)
+        self.agreed.number() > 0 && *verdict != PluginState::Disabled && !active.is_some_and(is_current)
     }
 
     /// The reports of the other masters, including those that have left, whose calls still count.

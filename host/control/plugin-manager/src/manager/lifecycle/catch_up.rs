@@ -6,7 +6,8 @@
 use super::{Action, Context, Job};
 use crate::manager::stage::Source;
 use orlop_plugin::Kind;
-use orlop_plugin_set::object::{NOT_ENABLED, StageError};
+use orlop_plugin_api::ConditionReason;
+use orlop_plugin_set::object::StageError;
 use orlop_plugin_set::scope::Scope;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -143,7 +144,8 @@ impl CatchUp {
             is_ban: error.is_ban(),
             lacks_permission: error.lacks_permission(),
             is_switched_off: matches!(error, StageError::UserPluginsDisabled),
-            retry_at: (error.reason() != NOT_ENABLED && !error.is_retired()).then(|| now + RETRY),
+            retry_at: (error.reason() != ConditionReason::NotEnabled && !error.is_retired())
+                .then(|| now + RETRY),
         });
     }
 

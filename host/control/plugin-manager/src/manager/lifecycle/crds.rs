@@ -1,8 +1,8 @@
 //! Decides when the leader installs a module's CRDs: before the revision first decides, and whenever one is missing.
 
 use super::{Action, Context, Lifecycle};
-use crate::manager::report::State;
 use orlop_plugin::Kind;
+use orlop_plugin_api::PluginState;
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::crds::{Changes, CrdError};
@@ -37,10 +37,10 @@ pub(super) fn check(life: &Lifecycle, cx: &Context<'_>) -> Option<Action> {
         return None;
     }
 
-    let changes = match life.status.state {
+    let changes = match life.verdict.state() {
         // The user may have deleted a CRD to make way for the refused module.
-        State::Refused => return None,
-        State::Active if life.observed().pinned.is_none() => Changes::CreateAndUpdate,
+        PluginState::Refused => return None,
+        PluginState::Active if life.observed().pinned.is_none() => Changes::CreateAndUpdate,
         _ => Changes::CreateOnly,
     };
     Some(Action::InstallCrds { plugin: plugin.clone(), changes, promotion: None })

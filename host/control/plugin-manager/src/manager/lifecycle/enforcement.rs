@@ -3,12 +3,15 @@
 use super::request::fingerprint;
 use super::{Context, Lifecycle};
 use crate::manager::observed::{Agreed, Observed};
-use crate::manager::report::State;
 use orlop_plugin::Kind;
+use orlop_plugin_api::PluginState;
 use orlop_plugin_set::policy::{PluginName, PluginPolicy, parse_failure_policy};
 use orlop_plugin_set::scope::Awaited;
 use orlop_plugin_set::{FailurePolicy, Unloaded};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Whether another master's policy enables the plugin. This does not depend on the local policy, so that a change of it leaves
@@ -49,7 +52,7 @@ pub(in crate::manager) fn unloaded(
         // The scheduler starts after the built-in plugins are loaded.
         (_, None) if observed.wants_builtin || observed.is_disabled => false,
         // Profiles may name a disabled plugin only once its lifecycle has stopped it.
-        (_, Some(life)) if observed.is_disabled && life.status.state == State::Disabled => false,
+        (_, Some(life)) if observed.is_disabled && life.verdict.state() == PluginState::Disabled => false,
         (Kind::Scheduler | Kind::Planner, _) => {
             let plugin = PluginName { object: name, manifest: &observed.plugin };
             cx.policy.failure_policy(plugin, observed.failure_policy) == FailurePolicy::Fail
@@ -130,8 +133,7 @@ pub(in crate::manager) fn deviation(
     is_pending: bool,
 ) -> Option<&'static str> {
     let name = life.object.policy_name();
-    let is_configured =
-        [name.object, name.manifest].iter().any(|name| !spec["plugins"][name]["config"].is_null());
+    let is_configured = [name.object, name.manifest].iter().any(|name| configures(spec, name));
     if is_configured && life.active().is_some_and(|active| active.facts.spec.config.is_some()) {
         return Some("has its own spec.config, which replaces the policy's");
     }
@@ -153,6 +155,21 @@ pub(in crate::manager) fn deviation(
 
     let is_awaited = is_pending && life.rollout.settings().next(None).is_none();
     (!is_awaited && !life.active()?.has_settings(policy)).then_some("still has its previous settings")
+}
+
+/// Whether the spec of the PluginPolicy, which the manager has accepted, has a `config` under this name.
+fn configures(spec: &Value, name: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Spec {
+        plugins: BTreeMap<String, Option<Rule>>,
+    }
+    #[derive(Deserialize)]
+    struct Rule {
+        config: Option<IgnoredAny>,
+    }
+
+    let is_set = |spec: Spec| matches!(spec.plugins.get(name), Some(Some(Rule { config: Some(_) })));
+    Spec::deserialize(spec).is_ok_and(is_set)
 }
 
 /// Whether this master runs revision `number`, or its own build of that revision.

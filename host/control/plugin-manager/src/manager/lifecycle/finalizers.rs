@@ -6,7 +6,8 @@
 use super::request::StagingMode;
 use super::{Context, Lifecycle};
 use crate::finalizers::holders::{Remedy, Stranded};
-use crate::finalizers::{Finalizer, of_revision, of_set};
+use crate::finalizers::{of_revision, of_set};
+use orlop_plugin_api::Finalizer;
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::object::FinalizerPolicy;
 use std::collections::BTreeMap;

@@ -6,8 +6,9 @@
 use super::identity::Identity;
 use super::request::fingerprint;
 use super::{Action, Context};
-use crate::manager::observed::{Observed, PinRecord};
+use crate::manager::observed::Observed;
 use orlop_plugin::Digest;
+use orlop_plugin_api::PinRecord;
 use orlop_plugin_set::object::{PluginSpec, controls};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;

@@ -4,12 +4,11 @@ use super::identity::Identity;
 use super::{Action, Context, Job};
 use crate::manager::stage::{Progress, Refusal, Source};
 use orlop_plugin::Digest;
+use orlop_plugin_api::ConditionReason;
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::interpreter::InterpreterError;
 use orlop_plugin_set::names::Names;
-use orlop_plugin_set::object::{
-    CHUNK_MISSING, FORBIDDEN, FetchError, NOT_SERVED, PluginSpec, STRANDED_FINALIZERS, StageError,
-};
+use orlop_plugin_set::object::{FetchError, PluginSpec, StageError};
 use orlop_polling::backoff;
 use std::mem::take;
 use std::sync::Arc;
@@ -282,7 +281,13 @@ impl Request {
 
 fn delay(error: &StageError, tries: u32) -> Duration {
     // The user who installs it is probably about to grant it a role, or to create or delete an object.
-    if [FORBIDDEN, CHUNK_MISSING, NOT_SERVED, STRANDED_FINALIZERS].contains(&error.reason())
+    if [
+        ConditionReason::Forbidden,
+        ConditionReason::ChunkMissing,
+        ConditionReason::NotServed,
+        ConditionReason::StrandedFinalizers,
+    ]
+    .contains(&error.reason())
         && tries < FAST_RETRIES
     {
         return FAST_RETRY;

@@ -2,6 +2,7 @@
 
 use super::Context;
 use crate::manager::confinement;
+use orlop_plugin_api::Stage;
 use orlop_plugin_set::{ActivePlugin, Facts};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,12 +23,12 @@ pub(super) struct Rejected {
     pub(super) facts: Arc<Facts>,
     pub(super) number: u64,
     /// The stage to record in the `PluginRevision`.
-    pub(super) stage: &'static str,
+    pub(super) stage: Stage,
     pub(super) message: String,
 }
 
 impl Rejected {
-    pub(super) fn new(plugin: &ActivePlugin, stage: &'static str, message: String) -> Self {
+    pub(super) fn new(plugin: &ActivePlugin, stage: Stage, message: String) -> Self {
         Self { facts: plugin.facts.clone(), number: plugin.number(), stage, message }
     }
 }

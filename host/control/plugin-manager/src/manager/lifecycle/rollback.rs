@@ -2,8 +2,8 @@
 
 use super::agreement::Agreement;
 use super::{Action, Context, Job};
-use crate::manager::observed::RollbackCause;
 use crate::manager::stage::Source;
+use orlop_plugin_api::RollbackCause;
 use orlop_plugin_set::ActivePlugin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

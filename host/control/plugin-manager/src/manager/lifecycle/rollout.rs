@@ -5,10 +5,10 @@ mod results;
 
 use super::Context;
 use super::agreement::Agreement;
-use crate::manager::observed::{CandidateReport, MasterReport, Observed};
-use crate::manager::report::PluginStatus;
-use crate::manager::revisions::ROLLED_BACK;
+use super::verdict::{Stages, Verdict};
+use crate::manager::observed::Observed;
 use orlop_plugin::Kind;
+use orlop_plugin_api::{CandidateReport, ConditionReason, MasterReport};
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::comparison::{Candidate, Comparison, Mode};
 use orlop_plugin_set::rollout::{Outcome, Rollout as Settings, RolloutError};
@@ -41,7 +41,7 @@ pub(in crate::manager) struct Promotion {
 /// How the current mode of a candidate ends.
 pub(super) enum Step {
     Promote(Promotion),
-    Abandon { plugin: Arc<ActivePlugin>, reason: &'static str, cause: String },
+    Abandon { plugin: Arc<ActivePlugin>, reason: ConditionReason, cause: String },
 }
 
 impl Rollout {
@@ -127,7 +127,7 @@ impl Rollout {
             return Some(Step::Promote(Promotion { plugin, next: None }));
         }
         if let Some(cause) = latest.rolled_back.clone() {
-            return Some(Step::Abandon { plugin, reason: ROLLED_BACK, cause });
+            return Some(Step::Abandon { plugin, reason: ConditionReason::RolledBack, cause });
         }
 
         let lags = matches!(self.state, State::Shadow(_)) && latest.candidate == number && latest.is_canary;
@@ -135,11 +135,11 @@ impl Rollout {
         Some(Step::Promote(Promotion { plugin, next: Some(next) }))
     }
 
-    /// Promotes a candidate that has met its minima, and abandons one that has exceeded a budget. Notes its progress in `status`.
+    /// Promotes a candidate that has met its minima, and abandons one that has exceeded a budget. Notes its progress in `verdict`.
     pub(super) fn lead(
         &self,
         agreement: &Agreement,
-        status: &mut PluginStatus,
+        verdict: &mut Verdict,
         cx: &Context<'_>,
     ) -> Option<Step> {
         let trial = self.trial()?;
@@ -159,16 +159,16 @@ impl Rollout {
         let plugin = plugin.clone();
         let step = match outcome {
             Outcome::Hold(reason) => {
-                let stage = status.stage.as_str().to_lowercase();
-                status.message = format!("{} is in {stage}: {reason}", plugin.digest());
+                let stage = verdict.stages.current.as_str().to_lowercase();
+                verdict.message = format!("{} is in {stage}: {reason}", plugin.digest());
                 return None;
             }
             Outcome::Abandon(reason, cause) => Step::Abandon { plugin, reason, cause },
             Outcome::Advance => Step::Promote(Promotion { plugin, next: self.settings.next(Some(*mode)) }),
         };
 
-        self.note_metrics(agreement, status, cx);
-        status.passed.push((status.stage, totals.calls.elapsed));
+        self.note_metrics(agreement, &mut verdict.stages, cx);
+        verdict.stages.passed.push((verdict.stages.current.clone(), totals.calls.elapsed));
         Some(step)
     }
 
@@ -177,13 +177,13 @@ impl Rollout {
         self.trial().map(Trial::report)
     }
 
-    /// Writes the candidate's results on all masters to `status`.
-    pub(super) fn note_metrics(&self, agreement: &Agreement, status: &mut PluginStatus, cx: &Context<'_>) {
-        let metrics = |trial: &Trial| trial.metrics(&trial.totals(agreement.other_reports(cx)));
+    /// Writes the candidate's results on all masters to `stages`.
+    pub(super) fn note_metrics(&self, agreement: &Agreement, stages: &mut Stages, cx: &Context<'_>) {
+        let totals = |trial: &Trial| trial.totals(agreement.other_reports(cx));
         match &self.state {
             State::Idle => {}
-            State::Shadow(trial) => status.shadow = metrics(trial),
-            State::Canary(trial) => status.canary = metrics(trial),
+            State::Shadow(trial) => stages.shadow = Some(trial.shadow_status(totals(trial))),
+            State::Canary(trial) => stages.canary = Some(trial.canary_status(&totals(trial))),
         }
     }
 

@@ -1,10 +1,10 @@
 //! Builds this master's report about a plugin, and combines the reports of all masters into the plugin's status.
 
 use super::{Context, Lifecycle, proven};
-use crate::manager::observed::{AdmissionSettings, MasterReport, Peer};
-use crate::manager::report::{PluginStatus, State};
-use orlop_gateway::Problem;
+use crate::manager::observed::Peer;
+use crate::manager::report::{Author, PluginReport};
 use orlop_plugin::{Digest, Kind};
+use orlop_plugin_api::{AdmissionSettings, ConditionReason, EndpointProblem, MasterReport, PluginState};
 use orlop_plugin_set::FailurePolicy;
 
 /// How a master deviates from the cluster, from the least to the most serious.
@@ -18,28 +18,29 @@ pub(crate) enum Deviation {
 
 impl Deviation {
     /// The reason of the condition `MastersAgree`.
-    pub(in crate::manager) const fn reason(self) -> &'static str {
+    pub(in crate::manager) const fn reason(self) -> ConditionReason {
         match self {
-            Self::PolicyDiffers => "PolicyDiffers",
-            Self::Loading => "Loading",
-            Self::LoadFailed => "LoadFailed",
-            Self::Suspended => "Suspended",
+            Self::PolicyDiffers => ConditionReason::PolicyDiffers,
+            Self::Loading => ConditionReason::Loading,
+            Self::LoadFailed => ConditionReason::LoadFailed,
+            Self::Suspended => ConditionReason::Suspended,
         }
     }
 
-    const fn state(self) -> State {
+    const fn state(self) -> PluginState {
         match self {
-            Self::Loading => State::Loading,
-            Self::PolicyDiffers | Self::LoadFailed => State::Degraded,
-            Self::Suspended => State::Suspended,
+            Self::Loading => PluginState::Loading,
+            Self::PolicyDiffers | Self::LoadFailed => PluginState::Degraded,
+            Self::Suspended => PluginState::Suspended,
         }
     }
 }
 
 fn own_report(
     life: &Lifecycle,
-    status: &PluginStatus,
-    endpoints: Vec<Problem>,
+    status: &PluginReport,
+    endpoints: Vec<EndpointProblem>,
+    departed: &[String],
     cx: &Context<'_>,
 ) -> MasterReport {
     let admission = life.active().filter(|active| active.manifest().kind == Kind::Admission);
@@ -58,10 +59,10 @@ fn own_report(
 
     MasterReport {
         name: cx.identity.to_owned(),
-        stage: status.stage.as_str().to_owned(),
-        active_revision: Some(status.active_revision).filter(|number| *number > 0),
+        stage: status.stages.current.clone(),
+        active_revision: Some(status.revisions.active).filter(|number| *number > 0),
         message: status.message.clone(),
-        state: status.state.as_str().to_owned(),
+        state: status.state.clone(),
         observed_generation: status.generation,
         kind: life.newest().map(|it| it.manifest().kind.as_str().to_owned()).unwrap_or_default(),
         load_error: life.load_error().map(|error| error.message.clone()),
@@ -69,9 +70,9 @@ fn own_report(
         rollback_cause: life.rollback.local_cause().cloned(),
         policy,
         candidate,
-        proven: proven::records(life, cx.identity, &status.departed),
+        proven: proven::records(life, cx.identity, departed),
         endpoints,
-        lacks_roles: status.lacks_roles || life.load_error().is_some_and(|error| error.lacks_roles),
+        lacks_roles: status.findings.lacks_roles || life.load_error().is_some_and(|error| error.lacks_roles),
         revision_controls: true,
     }
 }
@@ -79,41 +80,44 @@ fn own_report(
 /// Turns this master's status into the cluster's. `endpoints` are the problems of this master's requests.
 pub(in crate::manager) fn summarize(
     life: &Lifecycle,
-    status: &mut PluginStatus,
-    endpoints: Vec<Problem>,
+    status: &mut PluginReport,
+    endpoints: Vec<EndpointProblem>,
     may_prune: bool,
     cx: &Context<'_>,
 ) {
-    if status.leads && may_prune {
+    let mut departed = Vec::new();
+    if status.leads() && may_prune {
         let peers = cx.peers(life.observed());
         let names = life.agreement.other_reports(cx).map(|report| report.name.clone());
-        status.departed = names.filter(|name| peers.iter().all(|peer| peer.name != *name)).collect();
+        departed.extend(names.filter(|name| peers.iter().all(|peer| peer.name != *name)));
     }
 
-    status.own = own_report(life, status, endpoints, cx);
+    status.own = own_report(life, status, endpoints, &departed, cx);
     status.is_outdated = life.agreement.agreed().history != life.observed().agreed.history
         || !life.observed().reports.iter().any(|report| report.name == cx.identity);
-    if !status.leads {
+    if !status.leads() {
         return;
     }
 
-    status.agreed = life.agreement.agreed().clone();
+    status.author = Author::Leader { agreed: life.agreement.agreed().clone().into(), departed };
     if life.agreement.agreed().number() > 0 {
-        status.active_revision = life.agreement.agreed().number();
-        status.active_digest.clone_from(&life.agreement.agreed().digest);
-        if status.kind.is_empty() {
-            status.kind = life.kind().map_or("", |kind| kind.as_str());
+        status.revisions.active = life.agreement.agreed().number();
+        status.revisions.active_digest.clone_from(&life.agreement.agreed().digest);
+        if status.names.kind.is_empty() {
+            status.names.kind = life.kind().map_or("", |kind| kind.as_str());
         }
     }
 
-    life.rollout.note_metrics(&life.agreement, status, cx);
+    life.rollout.note_metrics(&life.agreement, &mut status.stages, cx);
 
-    let number = status.active_revision;
+    let number = status.revisions.active;
     let failing = life
         .agreement
         .other_reports(cx)
         .filter(|report| report.active_revision == Some(number) && report.failures > 0);
-    if let Some(report) = failing.last().filter(|_| status.state == State::Active && status.failures == 0) {
+    if let Some(report) =
+        failing.last().filter(|_| status.state == PluginState::Active && status.failures == 0)
+    {
         status.message = format!("{} (on master {})", report.message, report.name);
     }
     status.failures = status.failures.saturating_add(life.agreement.failures_elsewhere(number, cx));
@@ -121,17 +125,17 @@ pub(in crate::manager) fn summarize(
     note_deviations(life, status, cx);
 }
 
-fn note_deviations(life: &Lifecycle, status: &mut PluginStatus, cx: &Context<'_>) {
+fn note_deviations(life: &Lifecycle, status: &mut PluginReport, cx: &Context<'_>) {
     let mut peers = cx.peers(life.observed());
     peers.retain(|peer| peer.is_live);
-    status.lacks_roles = status.own.lacks_roles
+    status.findings.lacks_roles = status.own.lacks_roles
         || peers.iter().filter_map(|peer| peer.report).any(|report| report.lacks_roles);
-    if status.state == State::Refused && !peers.is_empty() {
+    if status.state == PluginState::Refused && !peers.is_empty() {
         status.message = format!("{} (on master {})", status.message, cx.identity);
     }
 
-    if status.state == State::Active && life.agreement.is_deciding() && !peers.is_empty() {
-        status.state = State::Loading;
+    if status.state == PluginState::Active && life.agreement.is_deciding() && !peers.is_empty() {
+        status.state = PluginState::Loading;
         status.message = "creating the PluginRevision, which the other masters wait for".to_owned();
     }
 
@@ -145,28 +149,28 @@ fn note_deviations(life: &Lifecycle, status: &mut PluginStatus, cx: &Context<'_>
     let message = described.join("; ");
 
     // The spec is in effect although the leader refuses it, if another master runs it.
-    let is_active_elsewhere =
-        peers.iter().filter_map(|peer| peer.running(status.active_revision)).any(|report| {
-            report.state == State::Active.as_str() && report.observed_generation == status.generation
-        });
-    if status.state == State::Active
-        || status.state == State::Refused && life.is_behind() && is_active_elsewhere
+    let is_active_elsewhere = peers
+        .iter()
+        .filter_map(|peer| peer.running(status.revisions.active))
+        .any(|report| report.state == PluginState::Active && report.observed_generation == status.generation);
+    if status.state == PluginState::Active
+        || status.state == PluginState::Refused && life.is_behind() && is_active_elsewhere
     {
         status.state = worst.state();
         status.reason = worst.reason();
         status.message =
             if worst == Deviation::Loading { format!("waiting: {message}") } else { message.clone() };
     }
-    status.deviation = Some((worst, message));
+    status.findings.deviation = Some((worst, message));
 }
 
 /// Compares a master's report with the cluster's status.
 fn deviation(
     life: &Lifecycle,
-    status: &PluginStatus,
+    status: &PluginReport,
     report: Option<&MasterReport>,
 ) -> Option<(Deviation, String)> {
-    let number = status.active_revision;
+    let number = status.revisions.active;
     if number == 0 && life.candidate().is_none() {
         return None;
     }
@@ -185,17 +189,17 @@ fn deviation(
         return Some((Deviation::LoadFailed, format!("cannot load revision {number}: {error}")));
     }
 
-    let is_own_build = life.observed().wants_builtin && report.state == State::Active.as_str();
+    let is_own_build = life.observed().wants_builtin && report.state == PluginState::Active;
     if report.active_revision.unwrap_or(0) != number && !(is_builtin && is_own_build) {
         return Some((Deviation::Loading, format!("has not loaded revision {number} ({})", report.message)));
     }
-    let is_degraded = report.state == State::Degraded.as_str() && life.kind() == Some(Kind::Admission);
-    if is_degraded || report.state == State::Suspended.as_str() && life.is_called_on_followers() {
+    let is_degraded = report.state == PluginState::Degraded && life.kind() == Some(Kind::Admission);
+    if is_degraded || report.state == PluginState::Suspended && life.is_called_on_followers() {
         return Some((Deviation::Suspended, format!("reports: {}", report.message)));
     }
 
     if life.rollout.is_missing_in(Some(report), &life.agreement) {
-        let is_refused = report.state == State::Refused.as_str();
+        let is_refused = report.state == PluginState::Refused;
         let deviation = if is_refused { Deviation::LoadFailed } else { Deviation::Loading };
         return Some((deviation, format!("has not loaded the candidate ({})", report.message)));
     }

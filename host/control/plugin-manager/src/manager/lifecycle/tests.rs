@@ -5,8 +5,8 @@
 
 use super::*;
 use crate::manager::PluginManager;
-use crate::manager::stage::Stage;
 use orlop_plugin::{PluginError, Runtime, RuntimeOptions};
+use orlop_plugin_api::Stage;
 use orlop_plugin_fixtures::admission;
 use orlop_plugin_set::PluginProvider;
 use orlop_plugin_set::object::{EmbeddedModule, FetchError};
@@ -227,7 +227,7 @@ impl<'s> Simulation<'s> {
 
         let object = orlop_apimachinery::Object::from_value(&self.object).unwrap();
         if status.generation > 0 {
-            let patch = json!({ "status": crate::manager::report::status_patch(&object, &status) });
+            let patch = json!({ "status": crate::manager::report::patch::status(&object, &status).unwrap() });
             orlop_apimachinery::patch::merge_patch(&mut self.object, &patch);
         }
     }

@@ -10,18 +10,17 @@ use super::restart::{self, Restart};
 use super::revisions::{Rejected, Revisions};
 use super::rollback::{self, Rollback, Search};
 use super::rollout::{Promotion, Step};
+use super::verdict::Verdict;
 use super::{Action, Context, Event, Lifecycle, Reuse, Version, proven};
-use crate::manager::observed::{Observed, RollbackCause};
-use crate::manager::report::{PluginStatus, State};
-use crate::manager::revisions::{self, REFUSED, ROLLED_BACK};
-use crate::manager::stage::{Refusal, Source, Stage};
+use crate::manager::observed::Observed;
+use crate::manager::revisions;
+use crate::manager::stage::{Refusal, Source};
 use orlop_plugin::Kind;
+use orlop_plugin_api::{ConditionReason, PluginState, RollbackCause, Stage};
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::crds::Changes;
-use orlop_plugin_set::object::{
-    INSTALL_FAILED, PluginSpec, ROLLOUT_IMPOSSIBLE, STRANDED_FINALIZERS, StageError,
-};
+use orlop_plugin_set::object::{PluginSpec, StageError};
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::policy::admission::is_on_by_default;
 use orlop_plugin_set::rollout::RolloutError;
@@ -82,7 +81,7 @@ impl Lifecycle {
                 self.promote(promotion, cx)
             }
             Event::CrdsInstalled { promotion: Some(promotion), result: Err(error) } => {
-                self.abandon(&promotion.plugin, INSTALL_FAILED, &error.to_string());
+                self.abandon(&promotion.plugin, ConditionReason::InstallFailed, &error.to_string());
             }
             Event::CrdsInstalled { promotion: None, result } => {
                 self.crd_check = Some(CrdCheck { at: cx.now, error: result.err() });
@@ -178,12 +177,12 @@ impl Lifecycle {
     fn configure(&mut self, spec: &PluginSpec, wanted: &Wanted) -> bool {
         // The fingerprint omits the rollout, but that may be why the revision was refused.
         if self.rollout.configure(spec.rollout.clone().unwrap_or_default())
-            && self.status.reason == ROLLOUT_IMPOSSIBLE
+            && self.verdict.reason() == ConditionReason::RolloutImpossible
         {
             self.request.invalidate();
         }
         if self.finalizers.configure(spec.stranded_finalizers.clone())
-            && self.status.reason == STRANDED_FINALIZERS
+            && self.verdict.reason() == ConditionReason::StrandedFinalizers
         {
             self.request.invalidate();
         }
@@ -232,7 +231,7 @@ impl Lifecycle {
             if self.revisions.take_standby(|standby| Arc::ptr_eq(standby, plugin)).is_some() {
                 self.offer(Arc::new(cx.factory.renew(plugin)), cx);
             } else {
-                self.status = PluginStatus::active(plugin);
+                self.verdict = Verdict::active(plugin);
                 self.actions.push(Action::Publish);
             }
             self.request = Request::fulfilled(wanted);
@@ -267,7 +266,7 @@ impl Lifecycle {
             restart::Step::Abandoned(wanted, message) => {
                 self.request.answer(Some(wanted.fingerprint), wanted.generation);
                 self.request.cancel_retry();
-                self.status.adopt_rollback(message);
+                self.verdict.adopt_rollback(message);
                 self.actions.push(Action::Publish);
             }
             restart::Step::Stage(wanted, source, mode) => self.stage(wanted, source, mode, cx),
@@ -283,9 +282,9 @@ impl Lifecycle {
 
     /// Stages the spec again only if the new policy can change the result.
     fn follow_policy(&mut self, previous: &PluginPolicy, cx: &Context<'_>) {
-        let is_outdated = match self.status.state {
-            State::Refused => true,
-            State::RolledBack => !previous.has_same_settings(&cx.policy, self.object.policy_name()),
+        let is_outdated = match self.verdict.state() {
+            PluginState::Refused => true,
+            PluginState::RolledBack => !previous.has_same_settings(&cx.policy, self.object.policy_name()),
             _ => self.is_staging() || self.newest().is_some_and(|plugin| !plugin.has_settings(&cx.policy)),
         };
         if is_outdated {
@@ -304,7 +303,10 @@ impl Lifecycle {
 
     fn disable(&mut self, generation: i64) {
         let object = &self.object;
-        if self.status.state != State::Disabled && object.has_builtin && is_on_by_default(&object.called) {
+        if self.verdict.state() != PluginState::Disabled
+            && object.has_builtin
+            && is_on_by_default(&object.called)
+        {
             tracing::warn!(plugin = object.name, "a built-in admission plugin is disabled by spec.enabled");
         }
 
@@ -325,7 +327,7 @@ impl Lifecycle {
         };
 
         self.request = Request::empty(generation);
-        self.status = PluginStatus::disabled();
+        self.verdict = Verdict::disabled();
         self.actions.push(Action::Publish);
     }
 
@@ -343,9 +345,9 @@ impl Lifecycle {
 
         if !active.builtin {
             self.search_fallback(Some(active.clone()), cx);
-        } else if !old.is_moving() && old.status.state == State::Active {
+        } else if !old.is_moving() && old.verdict.state() == PluginState::Active {
             self.request.answer(old.request.fingerprint().map(str::to_owned), 0);
-            self.status = old.status;
+            self.verdict = old.verdict;
         }
     }
 }
@@ -374,7 +376,7 @@ impl Lifecycle {
         });
 
         let Err(refusal) = admitted else {
-            self.status.passed = staging.progress.passed();
+            self.verdict.stages.passed = staging.progress.passed();
             return self.request.succeed();
         };
         if let StagingMode::Restore(number @ 1..) = staging.mode {
@@ -399,12 +401,13 @@ impl Lifecycle {
 
     fn reject(&mut self, refusal: &Refusal, mut passed: Vec<(Stage, Duration)>, cx: &Context<'_>) {
         let Refusal { error, stage, facts } = refusal;
-        let refused = PluginStatus::refused(error, *stage, self.own_active().map(Arc::as_ref));
-        if refused.message != self.status.message {
-            tracing::warn!(plugin = self.object.name, reason = error.reason(), %error, "plugin was refused");
+        let refused = Verdict::refused(error, stage.clone(), self.own_active().map(Arc::as_ref));
+        if refused.message != self.verdict.message {
+            tracing::warn!(plugin = self.object.name, reason = error.reason().as_str(), %error, "plugin was refused");
         }
         passed.retain(|(passed, _)| passed != stage);
-        self.status = PluginStatus { passed, ..refused };
+        self.verdict = refused;
+        self.verdict.stages.passed = passed;
 
         self.request.fail(refusal, cx.now);
         self.rollout.end();
@@ -412,7 +415,7 @@ impl Lifecycle {
         self.revisions.set_rejected(facts.clone().map(|facts| Rejected {
             facts,
             number: 0,
-            stage: REFUSED,
+            stage: Stage::Refused,
             message: error.to_string(),
         }));
         self.actions.extend([Action::CountRefusal(error.reason()), Action::Publish]);
@@ -429,7 +432,7 @@ impl Lifecycle {
         tracing::info!(plugin = self.object.name, revision = plugin.revision, ?mode, "plugin is a candidate");
 
         self.revisions.set_rejected(None);
-        self.status = take(&mut self.status).into_candidate(plugin, mode);
+        self.verdict = take(&mut self.verdict).into_candidate(plugin, mode);
         self.actions.push(Action::Publish);
         Ok(())
     }
@@ -445,7 +448,7 @@ impl Lifecycle {
             false => self.rollout.follow(latest),
             // While another revision is staged, the rollout settings belong to that one.
             true if self.is_staging() => None,
-            true => self.rollout.lead(&self.agreement, &mut self.status, cx),
+            true => self.rollout.lead(&self.agreement, &mut self.verdict, cx),
         };
 
         if leads && matches!(step, Some(Step::Promote(_))) && self.try_shadow(cx) {
@@ -467,17 +470,25 @@ impl Lifecycle {
     fn promote(&mut self, Promotion { plugin, next }: Promotion, cx: &Context<'_>) {
         let Some(mode) = next else { return self.activate(plugin, cx) };
         if let Err(error) = self.enter(&plugin, mode, cx) {
-            self.abandon(&plugin, "Incomparable", &error.to_string());
+            self.abandon(&plugin, ConditionReason::Incomparable, &error.to_string());
         }
     }
 
-    fn abandon(&mut self, plugin: &ActivePlugin, reason: &'static str, cause: &str) {
-        tracing::warn!(plugin = self.object.name, digest = %plugin.digest(), reason, cause, "candidate was abandoned");
-        self.status =
-            take(&mut self.status).into_abandoned(reason, cause, plugin, self.active().map(Arc::as_ref));
+    fn abandon(&mut self, plugin: &ActivePlugin, reason: ConditionReason, cause: &str) {
+        tracing::warn!(plugin = self.object.name, digest = %plugin.digest(), reason = reason.as_str(), cause, "candidate was abandoned");
+        self.verdict = take(&mut self.verdict).into_abandoned(
+            reason.clone(),
+            cause,
+            plugin,
+            self.active().map(Arc::as_ref),
+        );
 
         self.rollout.end();
-        self.revisions.set_rejected(Some(Rejected::new(plugin, ROLLED_BACK, self.status.message.clone())));
+        self.revisions.set_rejected(Some(Rejected::new(
+            plugin,
+            Stage::RolledBack,
+            self.verdict.message.clone(),
+        )));
         self.actions.extend([Action::CountRollback(reason), Action::Publish]);
     }
 
@@ -491,7 +502,7 @@ impl Lifecycle {
             return self.activate(plugin, cx);
         }
 
-        self.status = PluginStatus::held();
+        self.verdict = Verdict::held();
         self.rollout.end();
         self.agreement.hold(plugin);
         self.actions.push(Action::Publish);
@@ -506,7 +517,7 @@ impl Lifecycle {
             self.agreement.decide(decision);
         }
 
-        self.status = take(&mut self.status).into_active(&plugin);
+        self.verdict = take(&mut self.verdict).into_active(&plugin);
         self.request.set_banned(false);
         self.rollout.end();
         self.revisions.set_rejected(None);
@@ -544,10 +555,13 @@ impl Lifecycle {
 
         let is_tried_again = observed.is_current && observed.candidate > 0;
         if let Some(message) = &observed.rolled_back {
-            self.status.adopt_rollback(message.clone());
+            self.verdict.adopt_rollback(message.clone());
             self.agreement.discard_held();
             self.request.cancel_retry();
-        } else if is_tried_again && self.status.state == State::RolledBack && !self.request.has_retry() {
+        } else if is_tried_again
+            && self.verdict.state() == PluginState::RolledBack
+            && !self.request.has_retry()
+        {
             self.request.repeat(cx.now);
         }
     }
@@ -588,7 +602,7 @@ impl Lifecycle {
         let number = self.agreement.agreed().number();
         let is_banned = self.is_withdrawn()
             && cx.peers(self.observed()).iter().all(|peer| peer.running(number).is_none());
-        if is_banned || self.status.state == State::Disabled && self.is_settled() {
+        if is_banned || self.verdict.state() == PluginState::Disabled && self.is_settled() {
             self.agreement.record_stop();
         }
 
@@ -598,12 +612,12 @@ impl Lifecycle {
             self.actions.push(Action::Wake);
         }
 
-        let is_requested = self.is_settled() && self.status.state == State::Active;
+        let is_requested = self.is_settled() && self.verdict.state() == PluginState::Active;
         if self.agreement.record(&active, is_requested)
             && let Some(left) = self.revisions.take_standby(|left| left.number() != self.agreement.fallback())
         {
             let message = format!("rolled back to revision {}", active.number());
-            self.revisions.set_rejected(Some(Rejected::new(&left, ROLLED_BACK, message)));
+            self.revisions.set_rejected(Some(Rejected::new(&left, Stage::RolledBack, message)));
         }
     }
 
@@ -648,7 +662,7 @@ impl Lifecycle {
             self.agreement.discard_held();
             self.rollout.end();
             if is_requested {
-                self.status = PluginStatus::active(&plugin);
+                self.verdict = Verdict::active(&plugin);
                 self.request.succeed();
             } else {
                 // The spec was staged, or is being compared, beside another revision.
@@ -706,16 +720,16 @@ impl Lifecycle {
         let mut has_lost_update = false;
         if let Some(failed) = failed.filter(|_| !self.revisions.is_orphan()) {
             let elsewhere = self.agreement.failures_elsewhere(failed.number(), cx);
-            self.status = PluginStatus::rolled_back(failed, &to, rollback_cause(self, cx), elsewhere);
+            self.verdict = Verdict::rolled_back(failed, &to, rollback_cause(self, cx), elsewhere);
             has_lost_update = self.agreement.discard_held();
             self.agreement.decide(Decision::Rollback);
             self.revisions.set_rejected(Some(Rejected::new(
                 failed,
-                ROLLED_BACK,
-                self.status.message.clone(),
+                Stage::RolledBack,
+                self.verdict.message.clone(),
             )));
         } else {
-            self.status.message.push_str("; the built-in plugin is active instead");
+            self.verdict.message.push_str("; the built-in plugin is active instead");
         }
 
         self.set_active(Arc::new(to));
@@ -726,8 +740,8 @@ impl Lifecycle {
         if self.rollout.end() || has_lost_update {
             self.request.repeat(cx.now);
         }
-        if self.status.state == State::RolledBack {
-            self.actions.push(Action::CountRollback(ROLLED_BACK));
+        if self.verdict.state() == PluginState::RolledBack {
+            self.actions.push(Action::CountRollback(ConditionReason::RolledBack));
         }
         self.actions.push(Action::Wake);
     }
@@ -747,8 +761,8 @@ impl Lifecycle {
             return;
         }
 
-        self.status = PluginStatus::refused(error, Stage::Verify, self.active().map(Arc::as_ref));
-        self.revisions.set_rejected(Some(Rejected::new(plugin, REFUSED, error.to_string())));
+        self.verdict = Verdict::refused(error, Stage::Verify, self.active().map(Arc::as_ref));
+        self.revisions.set_rejected(Some(Rejected::new(plugin, Stage::Refused, error.to_string())));
         self.request.set_banned(true);
         self.request.repeat(cx.now);
 

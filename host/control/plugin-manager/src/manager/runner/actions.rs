@@ -3,13 +3,14 @@
 use super::Runner;
 use crate::manager::jobs::Finished;
 use crate::manager::lifecycle::{Action, Event, crds, finalizers};
-use crate::manager::stage::{Refusal, Stage};
+use crate::manager::stage::Refusal;
 use crate::manager::{report, trials};
 use orlop_apimachinery::Object;
-use orlop_client::{PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, Patch};
+use orlop_plugin_api::{Plugin, Stage};
 use orlop_plugin_set::crds::{Changes, CrdError, Installation};
 use orlop_plugin_set::object::controls::{self, ROLLBACK};
-use orlop_plugin_set::object::{PLUGINS, PluginSpec, StageError};
+use orlop_plugin_set::object::{PluginSpec, StageError};
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::{ActivePlugin, PluginProvider};
 use serde_json::json;
@@ -158,17 +159,16 @@ impl Runner<'_> {
         };
         let Some(object) = self.cache.get("", name).filter(|object| is_current(object)) else { return };
 
-        let version = object.meta().resource_version.to_string();
-        let mut patch =
-            json!({ "metadata": { "resourceVersion": version, "annotations": { ROLLBACK: null } } });
-        if unpins {
+        let metadata = json!({ "annotations": { ROLLBACK: null } });
+        let patch = if unpins {
             let field = if controls::rollback_target(rollback) == Some(0) { "enabled" } else { "revision" };
-            patch["spec"] = json!({ field: null });
-        }
+            json!({ "metadata": metadata, "spec": { field: null } })
+        } else {
+            json!({ "metadata": metadata })
+        };
 
-        let at = ResourceRef::new(&PLUGINS, "", name);
-        let options = WriteOptions { field_manager: report::MANAGER.to_owned(), ..WriteOptions::default() };
-        match self.client.patch(at, PatchType::Merge, patch.to_string().into(), &options).await {
+        let plugins = Api::<Plugin>::all(&*self.client).with_field_manager(report::MANAGER);
+        match plugins.patch(name, Patch::merge(patch).if_unchanged(object.meta().resource_version)).await {
             Ok(_) => tracing::info!(plugin = name, "the rollback of a plugin has ended"),
             // The status says that the revision is still pinned.
             Err(error) => tracing::debug!(plugin = name, %error, "cannot end the rollback of a plugin"),

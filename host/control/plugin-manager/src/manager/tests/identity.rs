@@ -1,10 +1,10 @@
 //! Plugin names, and objects that are recreated.
 
 use super::*;
-use crate::manager::revisions::REVISIONS;
 use orlop_plugin::Manifest;
 use orlop_plugin_fixtures::scheduler as fixture;
 use orlop_plugin_set::names::Names;
+use orlop_types::resources::PLUGIN_REVISIONS;
 
 fn sorter() -> Vec<u8> {
     fixture::build(&fixture::manifest(r#"{"hooks": ["filter"]}"#), &fixture::OPTIONAL, &[])
@@ -87,7 +87,7 @@ async fn controller_names_are_unique() {
     };
     let check = |controller: &str| cluster.manager.stager.names.check("mine", &names(controller));
     let error = check("root-ca-certificate-publisher-controller").unwrap_err();
-    assert_eq!(error.reason(), "NotAllowed");
+    assert_eq!(error.reason().as_str(), "NotAllowed");
     let words =
         "the controller name root-ca-certificate-publisher-controller is taken by the plugin \"publisher\"";
     assert!(error.to_string().contains(words), "{error}");
@@ -127,7 +127,7 @@ async fn a_record_belongs_to_one_object() {
     let uid = cluster.api.peek(&PLUGINS, "", "mine").unwrap().uid().to_owned();
     assert_eq!(cluster.revision("mine-2")["metadata"]["ownerReferences"][0]["uid"], json!(uid));
     // Garbage collection deletes the old revision.
-    let at = ResourceRef::new(&REVISIONS, "", "mine-1");
+    let at = ResourceRef::new(&PLUGIN_REVISIONS, "", "mine-1");
     cluster.api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
     assert_eq!(cluster.active("mine").unwrap().number(), 2);
     cluster.stop().await;

@@ -271,7 +271,7 @@ async fn a_master_can_join_after_the_active_revision_was_deleted() {
     }
 
     for name in ["mine-1", "mine-2"] {
-        let at = ResourceRef::new(&revisions::REVISIONS, "", name);
+        let at = ResourceRef::new(&orlop_types::resources::PLUGIN_REVISIONS, "", name);
         first.api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
     }
     eventually("it is recreated", || first.revision("mine-2")["status"]["stage"] == "Active").await.unwrap();

@@ -1,8 +1,8 @@
 //! Modules that no `PluginRevision` can hold: a restart and a rollback find them on disk.
 
 use super::*;
-use crate::manager::revisions::REVISIONS;
 use orlop_plugin::Digest;
+use orlop_types::resources::PLUGIN_REVISIONS;
 use std::fs;
 use std::path::PathBuf;
 
@@ -259,7 +259,7 @@ async fn a_module_without_a_revision_is_removed() {
     cluster.stop().await;
     assert!(disk.kept(&first).is_file(), "it is on standby");
 
-    let at = |name| ResourceRef::new(&REVISIONS, "", name);
+    let at = |name| ResourceRef::new(&PLUGIN_REVISIONS, "", name);
     api.client().delete(at("mine-1"), &orlop_client::DeleteOptions::default()).await.unwrap();
     let cluster = disk.start(&api).await;
     eventually("it is removed", || !disk.kept(&first).exists()).await.unwrap();

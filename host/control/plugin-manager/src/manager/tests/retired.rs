@@ -3,11 +3,11 @@
 use super::rollouts::inline;
 use super::unloaded::rule;
 use super::*;
-use crate::manager::revisions::REVISIONS;
 use orlop_apimachinery::Gvr;
 use orlop_plugin::{Digest, Retired};
 use orlop_plugin_fixtures::{controller, retired};
 use orlop_plugin_set::object::pack;
+use orlop_types::resources::PLUGIN_REVISIONS;
 
 /// Returns a retired module that otherwise has the manifest of `current`.
 fn retire(current: &[u8]) -> Vec<u8> {
@@ -41,7 +41,7 @@ async fn stored(name: &str, current: &[u8], mut spec: Value, builtins: Builtins)
 
     let module = retire(current);
     let digest = json!(Digest::of(&module).to_string());
-    api.modify(&REVISIONS, "", &revision, |revision| {
+    api.modify(&PLUGIN_REVISIONS, "", &revision, |revision| {
         revision["spec"]["module"] = json!(pack(&module, 1 << 20));
         revision["spec"]["digest"] = digest.clone();
     });
@@ -53,7 +53,7 @@ async fn stored(name: &str, current: &[u8], mut spec: Value, builtins: Builtins)
 }
 
 fn specs(api: &MemoryApi) -> Vec<Value> {
-    let all = api.peek_all(&PLUGINS).into_iter().chain(api.peek_all(&REVISIONS));
+    let all = api.peek_all(&PLUGINS).into_iter().chain(api.peek_all(&PLUGIN_REVISIONS));
     all.map(|object| object.value_at("spec")).collect()
 }
 

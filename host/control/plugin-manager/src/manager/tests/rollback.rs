@@ -2,8 +2,8 @@
 
 use super::rollouts::inline;
 use super::*;
-use crate::manager::revisions::REVISIONS;
 use orlop_plugin_set::comparison::Mode;
+use orlop_types::resources::PLUGIN_REVISIONS;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unavailable_fallback_is_retried() {
@@ -17,8 +17,8 @@ async fn an_unavailable_fallback_is_retried() {
     cluster.stop().await;
 
     // The standby's record is temporarily unavailable. A running manager could still find it in its cache.
-    let record = api.peek(&REVISIONS, "", "mine-1").unwrap().to_value();
-    let at = ResourceRef::new(&REVISIONS, "", "mine-1");
+    let record = api.peek(&PLUGIN_REVISIONS, "", "mine-1").unwrap().to_value();
+    let at = ResourceRef::new(&PLUGIN_REVISIONS, "", "mine-1");
     api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
 
     let cluster = Cluster::start(api.clone()).await;
@@ -32,7 +32,7 @@ async fn an_unavailable_fallback_is_retried() {
     assert_eq!(cluster.status("mine", "standbyRevision"), 1);
     let mut record = record;
     record["metadata"].as_object_mut().unwrap().remove("resourceVersion");
-    api.put(&REVISIONS, record).unwrap();
+    api.put(&PLUGIN_REVISIONS, record).unwrap();
     eventually("it is looked for again", || {
         cluster.manager.plugins.lock().get_mut("mine").unwrap().end_pause();
         cluster.manager.changed.notify_one();

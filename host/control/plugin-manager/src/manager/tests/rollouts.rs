@@ -1,8 +1,8 @@
 //! Revisions, rollbacks, shadow and canary; the tests report what adapters would.
 
 use super::*;
-use crate::manager::revisions::REVISIONS;
 use orlop_plugin_set::comparison::{Candidate, Example, Mode};
+use orlop_types::resources::PLUGIN_REVISIONS;
 use std::time::Duration;
 
 pub(super) fn inline(wasm: &[u8]) -> Value {
@@ -22,7 +22,7 @@ impl Cluster {
     }
 
     pub(super) fn revision(&self, name: &str) -> Value {
-        self.api.peek(&REVISIONS, "", name).map(|o| o.to_value()).unwrap_or_default()
+        self.api.peek(&PLUGIN_REVISIONS, "", name).map(|o| o.to_value()).unwrap_or_default()
     }
 
     pub(super) async fn active_revision(&self, name: &str, number: u64) {
@@ -92,7 +92,7 @@ async fn old_revisions_are_pruned_unless_in_use() {
     }
     let left = || {
         let mut left: Vec<String> =
-            cluster.api.peek_all(&REVISIONS).iter().map(|o| o.name().to_owned()).collect();
+            cluster.api.peek_all(&PLUGIN_REVISIONS).iter().map(|o| o.name().to_owned()).collect();
         left.retain(|n| n.starts_with("mine-"));
         left
     };

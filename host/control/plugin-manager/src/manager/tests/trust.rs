@@ -2,13 +2,12 @@
 
 use super::rollouts::inline;
 use super::*;
-use crate::manager::revisions::REVISIONS;
 use async_trait::async_trait;
-use orlop_apimachinery::Gvr;
-use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_client::ApiError;
 use orlop_plugin::Digest;
 use orlop_plugin_set::object::pack;
+use orlop_types::resources::PLUGIN_REVISIONS;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forged_record_does_not_become_a_built_in_plugin() {
@@ -25,7 +24,7 @@ async fn a_forged_record_does_not_become_a_built_in_plugin() {
             "spec": { "plugin": "good", "revision": number, "kind": "admission", "source": source,
                 "digest": Digest::of(&foreign).to_string(), "module": pack(&foreign, 1 << 20) },
         });
-        cluster.api.put(&REVISIONS, object).unwrap();
+        cluster.api.put(&PLUGIN_REVISIONS, object).unwrap();
     };
     let builtin = json!({ "builtin": "good" });
     let pin = |number: u64| cluster.apply("good", json!({ "source": builtin, "revision": number }));
@@ -53,7 +52,7 @@ async fn a_taken_revision_number_is_skipped() {
     for name in ["mine-1", "mine-02", "mine-18446744073709551615"] {
         let object = json!({ "apiVersion": "orlop.dev/v1", "kind": "PluginRevision",
             "metadata": { "name": name }, "spec": { "plugin": "mine", "revision": 1 } });
-        cluster.api.put(&REVISIONS, object).unwrap();
+        cluster.api.put(&PLUGIN_REVISIONS, object).unwrap();
     }
     cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
     cluster.active_revision("mine", 2).await;

@@ -63,7 +63,7 @@ fn a_candidate_that_is_slow_in_placement_hooks_is_abandoned() {
     let numbers = stage.until("all are compared", |n| n.compared == MIN_SAMPLES);
     for budget in [json!({ "milliseconds": 1 }), json!({ "ratio": 2 })] {
         let judged = rollout(budget).judge(Mode::Shadow, &numbers, 0, "");
-        assert!(matches!(judged, Outcome::Abandon("TooSlow", _)), "{judged:?}");
+        assert!(matches!(&judged, Outcome::Abandon(reason, _) if reason.as_str() == "TooSlow"), "{judged:?}");
     }
     let patient = rollout(json!({ "milliseconds": 60_000 })).judge(Mode::Shadow, &numbers, 0, "");
     assert_eq!(patient, Outcome::Advance);

@@ -1,8 +1,10 @@
 //! The results of a candidate in one mode, on this master and on all.
 
-use crate::manager::observed::{CandidateReport, MasterReport};
+use orlop_plugin_api::{
+    CanaryStatus, CandidateReport, HookDifferences, MasterReport, Microseconds, RolloutMetrics, ShadowStatus,
+    Times,
+};
 use orlop_plugin_set::comparison::{Candidate, EXAMPLES, Mode, Numbers};
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// A candidate, and its health counters when its current mode began.
@@ -72,58 +74,55 @@ impl Trial {
         totals
     }
 
-    /// Returns the metrics and examples for the status.
-    pub(super) fn metrics(&self, totals: &CandidateReport) -> Value {
-        let candidate = &self.candidate;
-        let numbers = totals.calls;
-        let mut rollout_metrics = rollout_metrics(&numbers);
-        rollout_metrics["revision"] = json!(candidate.plugin.number());
-        rollout_metrics["failures"] = json!(totals.failures);
-        if let Some(object) = candidate.comparison.baseline() {
-            rollout_metrics["comparedWith"] = json!(object);
+    pub(super) fn shadow_status(&self, totals: CandidateReport) -> ShadowStatus {
+        let by_hook = self.candidate.comparison.by_hook().into_iter().map(|(hook, found)| {
+            (hook, HookDifferences { inputs: found.inputs, nodes: (found.nodes > 0).then_some(found.nodes) })
+        });
+
+        ShadowStatus {
+            metrics: self.metrics(&totals),
+            compared: totals.calls.compared,
+            differences: totals.calls.different,
+            dropped: totals.calls.dropped,
+            differences_at: by_hook.collect(),
+            examples: totals.examples,
         }
-        if candidate.comparison.is_without_active() {
-            rollout_metrics["comparedWith"] = json!("nothing");
-            let left_out = candidate.plugin.left_out();
-            if !left_out.is_empty() {
-                rollout_metrics["notCompared"] = json!(left_out);
-            }
+    }
+
+    pub(super) fn canary_status(&self, totals: &CandidateReport) -> CanaryStatus {
+        let percent = if let Mode::Canary { percent } = self.candidate.mode { percent } else { 0 };
+        CanaryStatus { metrics: self.metrics(totals), percent, requests: totals.calls.candidate.count }
+    }
+
+    fn metrics(&self, totals: &CandidateReport) -> RolloutMetrics {
+        let Candidate { plugin, comparison, .. } = &*self.candidate;
+        let mut metrics = RolloutMetrics {
+            revision: plugin.number(),
+            failures: totals.failures,
+            compared_with: comparison.baseline(),
+            ..rollout_metrics(&totals.calls)
+        };
+
+        if comparison.is_without_active() {
+            metrics.compared_with = Some("nothing".to_owned());
+            metrics.not_compared = plugin.left_out().into_iter().map(str::to_owned).collect();
         }
-        match candidate.mode {
-            Mode::Shadow => {
-                rollout_metrics["compared"] = json!(numbers.compared);
-                rollout_metrics["differences"] = json!(numbers.different);
-                rollout_metrics["dropped"] = json!(numbers.dropped);
-                let by_hook = candidate.comparison.by_hook();
-                if !by_hook.is_empty() {
-                    let each = by_hook.into_iter().map(|(hook, d)| {
-                        let nodes = if d.nodes == 0 { Value::Null } else { json!(d.nodes) };
-                        (hook, json!({ "inputs": d.inputs, "nodes": nodes }))
-                    });
-                    rollout_metrics["differencesAt"] = Value::Object(each.collect());
-                }
-                rollout_metrics["examples"] = json!(totals.examples);
-            }
-            Mode::Canary { percent } => {
-                rollout_metrics["percent"] = json!(percent);
-                rollout_metrics["requests"] = json!(numbers.candidate.count);
-            }
-        }
-        rollout_metrics
+        metrics
     }
 }
 
-fn rollout_metrics(numbers: &Numbers) -> Value {
+fn rollout_metrics(numbers: &Numbers) -> RolloutMetrics {
     #[expect(clippy::cast_possible_truncation, reason = "a call's duration in microseconds fits")]
     let whole = |micros: f64| micros.round() as i64;
-    let times =
-        |t: &orlop_plugin_set::comparison::Times| json!({ "mean": whole(t.mean), "p99": whole(t.p99) });
-    json!({
+    let rounded = |times: &Times| Microseconds { mean: whole(times.mean), p99: whole(times.p99) };
+
+    RolloutMetrics {
         // In whole minutes, because each change rewrites the Plugin, which can contain its module.
-        "seconds": numbers.elapsed.as_secs() / 60 * 60,
-        "activeMicroseconds": times(&numbers.active),
-        "candidateMicroseconds": times(&numbers.candidate),
-    })
+        seconds: numbers.elapsed.as_secs() / 60 * 60,
+        active_microseconds: rounded(&numbers.active),
+        candidate_microseconds: rounded(&numbers.candidate),
+        ..RolloutMetrics::default()
+    }
 }
 
 #[cfg(test)]
@@ -138,6 +137,6 @@ mod tests {
         };
 
         assert_eq!(after(60), after(119));
-        assert_eq!(after(120)["seconds"], 120);
+        assert_eq!(after(120).seconds, 120);
     }
 }

@@ -3,10 +3,11 @@
 use super::Staged;
 use crate::manager::lifecycle::request::StagingMode;
 use crate::manager::lifecycle::{Context, Lifecycle};
-use crate::manager::stage::{Refusal, Stage};
+use crate::manager::stage::Refusal;
+use orlop_plugin_api::{ConditionReason, Stage};
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::comparison::Mode;
-use orlop_plugin_set::trial::{TRIAL_FAILED, TRIAL_INCOMPLETE, TrialError, TrialRunner, Verdict};
+use orlop_plugin_set::trial::{TrialError, TrialRunner, Verdict};
 use std::sync::Arc;
 
 impl Lifecycle {
@@ -25,7 +26,7 @@ impl Lifecycle {
     }
 
     pub(super) fn is_refused_by_trial(&self) -> bool {
-        [TRIAL_FAILED, TRIAL_INCOMPLETE].contains(&self.status.reason)
+        [ConditionReason::TrialFailed, ConditionReason::TrialIncomplete].contains(&self.verdict.reason())
     }
 
     /// The staging of a revision that would decide at once lasts until its trial has ended.
@@ -56,7 +57,7 @@ impl Lifecycle {
         };
         let Some(runner) = self.trial_runner(&shadow.plugin, cx) else { return false };
 
-        self.status.passed.retain(|(stage, _)| *stage != Stage::Shadow);
+        self.verdict.stages.passed.retain(|(stage, _)| *stage != Stage::Shadow);
         let trial = self.trial.start(shadow.serial, runner, shadow.plugin.clone(), self.active().cloned());
         self.actions.push(trial);
         true
@@ -81,7 +82,7 @@ impl Lifecycle {
         } else if let Some(refusal) = refusal
             && self.candidate().is_some_and(|candidate| candidate.serial == serial)
         {
-            self.reject(&refusal, self.status.passed.clone(), cx);
+            self.reject(&refusal, self.verdict.stages.passed.clone(), cx);
         }
     }
 
@@ -95,7 +96,7 @@ impl Lifecycle {
             });
 
         let Some(refusal) = refusal else { return false };
-        self.reject(&refusal, self.status.passed.clone(), cx);
+        self.reject(&refusal, self.verdict.stages.passed.clone(), cx);
         true
     }
 }
