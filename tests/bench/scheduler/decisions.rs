@@ -53,7 +53,7 @@ pub(crate) fn classes(wasm: &dyn PluginFactory) {
         let mut times = Vec::new();
         for variant in 0..CLASSES {
             let facts = PodFacts::from_value(shape.pod(variant % 7, variant));
-            let def = profile.define(&facts.value);
+            let def = profile.definitions.define(&facts.value);
             let id = profile.open(&def);
             let began = Instant::now();
             profile.evaluate(id, &table, began).expect("an answer");
@@ -79,14 +79,14 @@ pub(crate) fn pods(wasm: &dyn PluginFactory) {
             if chosen.as_ref().is_none_or(|(of, ..)| *of != app) {
                 let facts = PodFacts::from_value(shape.pod(app, 0));
                 let footprint = facts.footprint(&mut table);
-                chosen = Some((app, profile.define(&facts.value), footprint));
+                chosen = Some((app, profile.definitions.define(&facts.value), footprint));
             }
             let Some((_, def, footprint)) = &chosen else { continue };
             let draw = u64::from(pod).wrapping_mul(0x9E37_79B9_7F4A_7C15);
             let began = Instant::now();
             let id = profile.open(def);
             profile.evaluate(id, &table, began).expect("an answer");
-            let slot = profile.class(id).and_then(|c| c.choose(draw)).expect("a node");
+            let slot = profile.classes.get(id).and_then(|c| c.choose(draw)).expect("a node");
             table.add_pod_at(slot, footprint);
             times.push(began.elapsed().as_secs_f64() * 1e6);
         }

@@ -101,10 +101,10 @@ pub(crate) fn agree(wasm: &dyn PluginFactory) {
         let totals = |factory: &dyn PluginFactory| {
             let mut profile = profile(factory);
             let table = table(1_000, 3, &profile);
-            let def = profile.define(&PodFacts::from_value(shape.pod(0, 0)).value);
+            let def = profile.definitions.define(&PodFacts::from_value(shape.pod(0, 0)).value);
             let id = profile.open(&def);
             profile.evaluate(id, &table, Instant::now()).expect("an answer");
-            let class = profile.class(id).expect("an open class");
+            let class = profile.classes.get(id).expect("an open class");
             (class.feasible().to_vec(), (0..1_000).map(|slot| class.total(slot)).collect::<Vec<_>>())
         };
         assert_eq!(

@@ -38,7 +38,7 @@ pub(crate) fn busy_pod() -> Value {
 /// Builds a table of `nodes` nodes with `pods` pods each, from ten apps.
 pub(crate) fn table(nodes: u32, pods: u32, profile: &Profile) -> NodeTable {
     let mut table = NodeTable::new();
-    table.placed_mut().read(profile.placed_pod_fields().map(str::to_owned).collect());
+    table.placed_mut().read(profile.plugins.placed_pod_fields().map(str::to_owned).collect());
     for i in 0..nodes {
         table.set_node(&format!("fake-{i:05}"), &NodeFacts::from_value(&node(i)));
     }

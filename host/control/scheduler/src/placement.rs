@@ -189,5 +189,5 @@ fn shift_watched(table: &mut NodeTable, pod: &Pod, slot: Slot, sign: i64) {
 }
 
 fn reads(profiles: &[Profile], field: &str) -> bool {
-    profiles.iter().any(|p| p.reads(field))
+    profiles.iter().any(|p| p.plugins.reads(field))
 }

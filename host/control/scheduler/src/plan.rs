@@ -69,7 +69,7 @@ pub(crate) struct Prepared {
 impl Prepared {
     /// Converts plans that keep no plugin into profiles.
     pub(crate) fn into_profiles(self) -> Vec<Profile> {
-        self.plans.into_iter().map(|plan| Profile::following(plan, None).0).collect()
+        self.plans.into_iter().map(|plan| plan.install(None).0).collect()
     }
 }
 

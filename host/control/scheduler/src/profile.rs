@@ -1,4 +1,14 @@
-//! A profile: the enabled plugins of one scheduler name, their mirrors, and the open classes.
+//! A profile: the enabled plugins of one scheduler name, and what they have answered.
+//!
+//! Three parts own its state:
+//!
+//! - [`PluginChain`] has the plugins in their order, each with its mirror of the cluster and its health.
+//! - [`Definitions`] sorts pods into classes that the plugins cannot tell apart.
+//! - [`ClassCache`] keeps the plugins' results for the classes that were used last.
+//!
+//! Each job borrows the parts that it needs. `Evaluation` finds the nodes that fit a class, `PluginResults` reads the
+//! outcome, [`Explainer`] asks for the reasons, and `PodCalls` calls the hooks that are about a pod and not about all
+//! nodes. [`Profile`] itself has only the steps that change several parts.
 //!
 //! Failure policy: a pod for which a required filter plugin fails stays Pending; an optional filter that fails
 //! passes every node; a score that fails counts zero. A failure on one pod affects only the pods of its class.
@@ -6,14 +16,15 @@
 //! called for any pod during a back-off of 1 s to 60 s, so that a slow failure is not paid for by every pod.
 //! The pods of `kube-system` do not wait for a custom plugin that fails.
 
+mod chain;
 mod choice;
-mod clock;
+mod classes;
+mod definitions;
 mod dry_run;
 mod evaluate;
 mod exchange;
 mod explain;
 mod gates;
-mod hooks;
 mod left_out;
 mod loaded;
 mod overlay;
@@ -21,33 +32,34 @@ mod pod_name;
 mod quarantine;
 mod recovery;
 mod rejections;
+mod results;
 mod sample;
 mod search;
 mod stale_rows;
 mod verdicts;
 
-use crate::class::{Answers, Class};
-use crate::decisions::PluginNames;
 pub use crate::error::Failed;
-use crate::framework::{EventSet, Hooks, Reason, SchedulerPlugin};
-use crate::objects::WatchKey;
-use crate::projection::Projection;
-use crate::table::NodeTable;
+pub use chain::PluginChain;
+pub use classes::ClassCache;
+pub use definitions::{ClassDef, Definitions};
 pub use dry_run::PodOutcome;
 pub use exchange::{Plan, Planned};
-pub(crate) use gates::{Blocked, CallError, Fits};
+pub use explain::Explainer;
+pub(crate) use gates::{Blocked, CallError, PodCalls};
 pub(crate) use left_out::SYSTEM_NAMESPACE;
-use loaded::Loaded;
-pub(crate) use overlay::{FilterResult, Row};
+pub use overlay::{FilterResult, Row};
 pub use pod_name::POD_NAME;
-pub(crate) use rejections::{Prospect, Rejections};
-use serde_json::Value;
-use std::collections::HashMap;
-use std::sync::{Arc, Weak};
-use std::time::Instant;
+pub(crate) use rejections::{Fits, Prospect, Rejections};
+pub(crate) use results::PluginResults;
 
-/// The maximum number of open classes per profile. A further one replaces the least recently used.
-const MAX_CLASSES: usize = 64;
+use crate::framework::{Hooks, SchedulerPlugin};
+use crate::table::{NodeTable, Slot};
+use evaluate::Evaluation;
+use loaded::Loaded;
+use sample::Sampler;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 /// A plugin and how the profile uses it.
 pub struct Enabled {
@@ -72,210 +84,157 @@ impl Enabled {
     }
 }
 
-/// The enabled plugins of one scheduler name.
+/// See the module.
 pub struct Profile {
-    name: String,
-    plugins: Vec<Loaded>,
-    judges: PluginNames,
-    /// The order at hooks where it differs from the filter order.
-    orders: Vec<(Hooks, Vec<usize>)>,
-    /// All fields that any plugin reads.
-    projection: Projection,
-    /// Whether `projection` has grown since pods were defined.
-    has_outdated_definitions: bool,
-    by_key: HashMap<Arc<[u8]>, u32>,
-    classes: HashMap<u32, Class>,
-    /// Every definition that a pod holds.
-    definitions: HashMap<Arc<[u8]>, Weak<ClassDef>>,
-    next_class: u32,
-    clock: u64,
-    sampler: Option<sample::Sampler>,
-}
-
-/// The definition of a class. All pods of the class share it, whether or not the class is open.
-#[derive(Debug)]
-pub struct ClassDef {
-    /// The projection as text.
-    pub(crate) key: Arc<[u8]>,
-    /// The projection.
-    pub(crate) pod: Arc<Value>,
-    /// Cached plugin results that do not depend on nodes.
-    pub(crate) known: gates::Known,
+    /// `spec.schedulerName` of its pods.
+    pub name: String,
+    /// Its plugins.
+    pub plugins: PluginChain,
+    /// The classes of its pods.
+    pub definitions: Definitions,
+    /// The classes that are open.
+    pub classes: ClassCache,
+    sampler: Option<Sampler>,
 }
 
 impl Profile {
     /// Creates a profile whose plugins are called in the given order.
     #[must_use]
     pub fn new(name: String, plugins: Vec<Enabled>) -> Self {
-        Self::of(name, plugins.into_iter().map(Loaded::new).collect())
+        let plugins = PluginChain::new(plugins.into_iter().map(Loaded::new).collect(), &[]);
+        Self::of(name, plugins, ClassCache::new())
     }
 
-    fn of(name: String, plugins: Vec<Loaded>) -> Self {
-        Self {
-            name,
-            projection: projection_of(&plugins),
-            has_outdated_definitions: false,
-            judges: plugins.iter().map(|p| p.judges().then(|| p.descriptor.name.as_str().into())).collect(),
-            plugins,
-            orders: Vec::new(),
-            by_key: HashMap::new(),
-            classes: HashMap::new(),
-            definitions: HashMap::new(),
-            next_class: 1,
-            clock: 0,
-            sampler: None,
-        }
+    fn of(name: String, plugins: PluginChain, classes: ClassCache) -> Self {
+        Self { name, definitions: Definitions::new(&plugins.loaded), plugins, classes, sampler: None }
     }
 
     /// Sets `percentageOfNodesToScore`. With `None`, every node competes for every pod.
     #[must_use]
     pub fn with_sampling(self, percentage: Option<u32>) -> Self {
-        Self { sampler: percentage.map(sample::Sampler::new), ..self }
-    }
-
-    /// `spec.schedulerName` of its pods.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
-    /// Names of the enabled plugins, in order.
-    pub fn plugins(&self) -> impl Iterator<Item = &str> {
-        self.plugins.iter().map(|p| p.descriptor.name.as_str())
-    }
-
-    /// The fields that its plugins read of placed pods, in no order.
-    pub fn placed_pod_fields(&self) -> impl Iterator<Item = &str> {
-        self.plugins.iter().flat_map(|p| p.descriptor.placed_pod_fields.iter().map(String::as_str))
-    }
-
-    /// Returns its plugins' watches, unordered and with duplicates.
-    pub fn watches(&self) -> impl Iterator<Item = &WatchKey> {
-        self.plugins.iter().flat_map(|p| p.objects.keys())
-    }
-
-    /// Whether any plugin reads this pod field, a part of it, or a field that contains it.
-    #[must_use]
-    pub fn reads(&self, field: &str) -> bool {
-        let same = |declared: &str| {
-            let below = |a: &str, b: &str| {
-                a.strip_prefix(b).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
-            };
-            below(declared, field) || below(field, declared)
-        };
-        let fields = |p: &Loaded| {
-            p.descriptor.pod_fields.iter().chain(&p.descriptor.placed_pod_fields).any(|f| same(f))
-        };
-        self.plugins.iter().any(fields)
-    }
-
-    /// Sends watched objects to the plugins. Returns [`EventSet::OBJECTS`] if that may affect waiting pods, and
-    /// otherwise no event. A plugin that fails backs off as usual.
-    pub fn sync_objects(&mut self, table: &NodeTable, now: Instant) -> EventSet {
-        let mut events = EventSet::NONE;
-        for loaded in self.plugins.iter_mut().filter(|p| !p.descriptor.watches.is_empty()) {
-            if matches!(loaded.sync_objects(table, now), Ok(true)) {
-                events = events.or(EventSet::OBJECTS);
-            }
-        }
-        events
-    }
-
-    /// Updates the mirrors that have placed pods. A plugin that fails backs off as usual.
-    pub(crate) fn sync_placed_pods(&mut self, table: &NodeTable, now: Instant) {
-        for loaded in self.plugins.iter_mut().filter(|p| !p.descriptor.placed_pod_fields.is_empty()) {
-            _ = loaded.sync_objects(table, now).and_then(|_| loaded.sync_mirror(table, now));
-        }
-    }
-
-    /// Returns the class definition of a pod. Pods are in the same class if the pointers are equal.
-    #[must_use]
-    pub fn define(&mut self, pod: &Value) -> Arc<ClassDef> {
-        let key = self.projection.text(pod);
-        if let Some(known) = self.definitions.get(&*key).and_then(Weak::upgrade) {
-            return known;
-        }
-        if self.definitions.len() >= 2 * MAX_CLASSES && self.definitions.len().is_power_of_two() {
-            self.definitions.retain(|_, def| def.strong_count() > 0);
-        }
-        let key: Arc<[u8]> = key.into();
-        let pod = Arc::new(self.projection.apply(pod));
-        let def = Arc::new(ClassDef { key: key.clone(), pod, known: gates::Known::default() });
-        self.definitions.insert(key, Arc::downgrade(&def));
-        def
+        Self { sampler: percentage.map(Sampler::new), ..self }
     }
 
     /// Returns the class for a definition, opening it if necessary.
     pub fn open(&mut self, def: &ClassDef) -> u32 {
-        self.clock += 1;
-        let id = match self.by_key.get(&def.key) {
-            Some(id) => *id,
-            None => {
-                let id = self.next_class;
-                self.next_class = self.next_class.wrapping_add(1).max(1);
-                let class = self
-                    .recycle(id, def)
-                    .unwrap_or_else(|| Class::new(id, &def.key, &def.pod, self.plugins.len()));
-                self.classes.insert(id, class);
-                self.by_key.insert(def.key.clone(), id);
-                id
-            }
-        };
-        if let Some(class) = self.classes.get_mut(&id) {
-            class.last_used = self.clock;
-        }
-        id
-    }
-
-    /// An open class.
-    #[must_use]
-    pub fn class(&self, id: u32) -> Option<&Class> {
-        self.classes.get(&id)
+        self.classes.open(def, &mut self.plugins.loaded)
     }
 
     /// Closes all classes, so that the plugins prepare them again when they are next opened.
     pub fn close_classes(&mut self) {
-        self.by_key.clear();
-        for (_, class) in self.classes.drain() {
-            self.plugins.iter_mut().zip(&class.answers).for_each(|(loaded, answers)| loaded.release(answers));
+        let all = 0..self.plugins.loaded.len();
+        self.classes.close_all(&mut self.plugins.loaded, all);
+    }
+
+    /// If a plugin has begun to read another field, closes all classes. The caller must then define its pods again.
+    pub(crate) fn drop_outdated_definitions(&mut self) {
+        if self.definitions.is_outdated() {
+            self.close_classes();
+            self.definitions.clear();
         }
     }
 
-    /// If no further class may be opened, closes the least recently used one and turns it into class `id`.
-    ///
-    /// Pods that differ usually do so in few fields. A plugin that reads none of them keeps its results.
-    fn recycle(&mut self, id: u32, def: &ClassDef) -> Option<Class> {
-        if self.classes.len() < MAX_CLASSES {
-            return None;
-        }
-        let (&oldest, _) = self.classes.iter().min_by_key(|(_, class)| class.last_used)?;
-        let mut class = self.classes.remove(&oldest)?;
-        self.by_key.remove(&class.key);
-        for (loaded, answers) in self.plugins.iter_mut().zip(&mut class.answers) {
-            if !loaded.can_reuse(answers, &def.pod) {
-                loaded.release(answers);
-                *answers = Answers::new(id);
+    /// Sets the time in milliseconds since 1970, and drops the results of the plugins that have read an earlier minute.
+    /// Returns whether there are any.
+    pub(crate) fn set_time(&mut self, unix_millis: u64) -> bool {
+        let mut has_expired = false;
+        for (at, loaded) in self.plugins.loaded.iter_mut().enumerate() {
+            if !loaded.enabled.plugin.set_time(unix_millis) {
+                continue;
             }
+
+            self.classes.expire(at, loaded);
+            if loaded.hooks.intersects(Hooks::PRE_ENQUEUE.or(Hooks::QUEUE_SORT)) {
+                self.definitions.forget_results();
+            }
+            has_expired = true;
         }
-        class.redefine(&def.key, &def.pod);
-        Some(class)
+        has_expired
     }
 
-    /// The events that may help a pod that failed only because of a failing plugin or an empty cluster.
-    pub(crate) const fn any_event() -> EventSet {
-        EventSet::ALL
+    /// Updates a class to the current state of the table.
+    ///
+    /// # Errors
+    /// [`Failed`] if a required filter plugin failed. The class must not be read then.
+    pub fn evaluate(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<(), Failed> {
+        Evaluation { sampler: None, ..self.evaluation(id, table, now) }.run()
     }
-}
 
-/// Returns the pod fields that tell classes apart.
-fn projection_of(plugins: &[Loaded]) -> Projection {
-    let fields = plugins.iter().flat_map(|p| p.descriptor.pod_fields.iter().map(String::as_str));
-    // An isolated object holds back only the pods of its namespace, and a plugin is left out only for one.
-    let needs_namespace = plugins.iter().any(|p| !p.descriptor.watches.is_empty() || p.is_add_on());
-    Projection::new(fields.chain(needs_namespace.then_some("metadata.namespace")))
-}
+    /// Like [`Self::evaluate`], but with `percentageOfNodesToScore`, only the nodes of the next sample are feasible.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn evaluate_sample(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<(), Failed> {
+        self.evaluation(id, table, now).run()
+    }
 
-/// Builds the reason for a class that a plugin refuses to evaluate.
-fn refusal(message: &str) -> Reason {
-    Reason { text: message.to_owned(), unresolvable: true }
+    fn evaluation<'a>(&'a mut self, id: u32, table: &'a NodeTable, now: Instant) -> Evaluation<'a> {
+        Evaluation {
+            plugins: &mut self.plugins.loaded,
+            definitions: &mut self.definitions,
+            class: self.classes.get_mut(id),
+            sampler: self.sampler.as_mut().filter(|it| it.size(table.nodes()) < table.nodes()),
+            table,
+            now,
+        }
+    }
+
+    /// Evaluates a class, and returns whether it would pass all filters on each row after the row's pod changes. Rows are
+    /// independent, and a slot may appear several times.
+    ///
+    /// # Errors
+    /// [`Failed`] if a required filter plugin failed.
+    pub fn overlay(
+        &mut self,
+        id: u32,
+        table: &NodeTable,
+        rows: &[Row<'_>],
+        now: Instant,
+    ) -> Result<Vec<FilterResult>, Failed> {
+        self.evaluate(id, table, now)?;
+        let Some(class) = self.classes.get(id) else { return Ok(vec![FilterResult::Out; rows.len()]) };
+        overlay::filter_changed_rows(&mut self.plugins.loaded, class, table, rows, now)
+    }
+
+    /// Evaluates a class if it is open, and returns whether its pods fit any node.
+    pub(crate) fn fits_now(
+        &mut self,
+        def: &ClassDef,
+        table: &NodeTable,
+        now: Instant,
+    ) -> Result<Fits, Failed> {
+        if def.known.is_slow.load(Ordering::Relaxed) {
+            return Ok(Fits::Unknown);
+        }
+        let Some(id) = self.classes.find(def) else { return Ok(Fits::Unknown) };
+
+        self.evaluate(id, table, now)?;
+        Ok(self.classes.get(id).map_or(Fits::Unknown, |class| Fits::of(&self.plugins, class, table)))
+    }
+
+    /// Must be called after node selection for a pod of an evaluated class, even if no node was found.
+    pub(crate) fn report_choice(
+        &mut self,
+        id: u32,
+        pod: (&str, &str),
+        slot: Option<Slot>,
+        table: &NodeTable,
+    ) {
+        if let Some(class) = self.classes.get(id) {
+            choice::report(&mut self.plugins.loaded, class, pod, slot, table);
+        }
+    }
+
+    /// Returns the plugins' results for an evaluated class.
+    pub(crate) fn results(&self, id: u32) -> PluginResults<'_> {
+        PluginResults {
+            plugins: &self.plugins,
+            answers: self.classes.get(id).map_or(&[], |class| &class.answers),
+        }
+    }
+
+    /// Returns the means to ask why an evaluated class was rejected.
+    pub fn explainer<'a>(&'a mut self, id: u32, table: &'a NodeTable, now: Instant) -> Explainer<'a> {
+        Explainer { plugins: &mut self.plugins, class: self.classes.get_mut(id), table, now }
+    }
 }

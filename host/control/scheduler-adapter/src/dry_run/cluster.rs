@@ -73,11 +73,11 @@ pub(super) async fn related(
     profile: &Profile,
 ) -> Result<Related, ListError> {
     let mut related = Related::default();
-    for (_, kind) in COMPUTED.into_iter().filter(|(field, _)| profile.reads(field)) {
+    for (_, kind) in COMPUTED.into_iter().filter(|(field, _)| profile.plugins.reads(field)) {
         related.surroundings.push((kind, list(client, &kind.gvr(), &ListOptions::default()).await?));
     }
 
-    for watch in profile.watches() {
+    for watch in profile.plugins.watches() {
         let gvr = Gvr::from_api_version(&watch.api_version, &watch.resource);
         let options = ListOptions {
             namespace: watch.namespace.clone(),

@@ -85,17 +85,17 @@ impl Stage {
 
     /// Returns the feasible nodes for a pod with this label.
     fn feasible(&mut self, label: &str) -> Result<u64, String> {
-        let def = self.profile.define(&PodFacts::from_value(labels(label)).value);
+        let def = self.profile.definitions.define(&PodFacts::from_value(labels(label)).value);
         let id = self.profile.open(&def);
         self.profile.evaluate(id, &self.table, Instant::now()).map_err(|failed| failed.message)?;
-        Ok(self.profile.class(id).unwrap().feasible().first().copied().unwrap_or(0))
+        Ok(self.profile.classes.get(id).unwrap().feasible().first().copied().unwrap_or(0))
     }
 
     fn ask<T>(
         &mut self,
         question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
     ) -> Result<T, PluginError> {
-        self.profile.ask(0, &self.table, true, Instant::now(), question)
+        self.profile.plugins.ask(0, &self.table, true, Instant::now(), question)
     }
 
     /// Waits until the numbers are as wanted.
@@ -377,7 +377,7 @@ fn a_shadow_may_read_more_than_the_active_revision() {
     for (priority, compared) in [(1, 2), (2, 4)] {
         let mut pod = labels("x");
         pod["spec"] = json!({ "priority": priority });
-        let def = stage.profile.define(&pod);
+        let def = stage.profile.definitions.define(&pod);
         let class = stage.profile.open(&def);
         stage.profile.evaluate(class, &stage.table, Instant::now()).unwrap();
         stage.until("each priority is a class of its own", |n| n.compared == compared);

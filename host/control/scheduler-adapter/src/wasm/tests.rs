@@ -46,10 +46,10 @@ fn table() -> NodeTable {
 fn feasible(plugins: Vec<WasmPlugin>, pod: Value) -> Result<u64, String> {
     let enabled = plugins.into_iter().map(|p| Enabled::new(Box::new(p))).collect();
     let mut profile = Profile::new("default-scheduler".to_owned(), enabled);
-    let def = profile.define(&PodFacts::from_value(pod).value);
+    let def = profile.definitions.define(&PodFacts::from_value(pod).value);
     let id = profile.open(&def);
     profile.evaluate(id, &table(), Instant::now()).map_err(|failed| failed.message)?;
-    Ok(profile.class(id).unwrap().feasible()[0])
+    Ok(profile.classes.get(id).unwrap().feasible()[0])
 }
 
 #[test]

@@ -16,7 +16,7 @@ use super::{OpenClass, Placer, PodClass, State};
 use crate::framework::{Decision, Hooks, Placement, PluginError, SchedulerPlugin, Verdict};
 use crate::objects::PlacementChange;
 use crate::pod::Uid;
-use crate::profile::{CallError, ClassDef};
+use crate::profile::{CallError, ClassDef, PodCalls};
 use crate::table::Slot;
 use orlop_devices::Selector;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -215,8 +215,10 @@ impl Binder {
         placer.status().remove_nomination(uid);
         left_out::report_class(placer, uid, open);
 
-        let plugins =
-            placer.profiles.get(open.class.profile).map_or_else(Vec::new, |profile| profile.placing(open.id));
+        let plugins = placer
+            .profiles
+            .get(open.class.profile)
+            .map_or_else(Vec::new, |profile| profile.results(open.id).placing());
         if plugins.is_empty() && !is_in_gang {
             placer.note_assumed();
             self.send_binding(placer, uid, node);
@@ -309,7 +311,8 @@ impl Binder {
             match verdict {
                 Verdict::Allow => {}
                 Verdict::Wait { timeout, message } => {
-                    let instance = placer.profiles.get(record.profile).map_or(0, |p| p.instance(plugin));
+                    let instance =
+                        placer.profiles.get(record.profile).map_or(0, |p| p.plugins.instance(plugin));
                     let deadline = now + timeout.min(MAX_WAIT);
                     pending.insert(plugin, Pending { deadline, message, instance });
                 }
@@ -388,7 +391,7 @@ fn reserve(placer: &mut Placer, record: &Record, now: Instant) -> Option<Cause> 
 /// The record's plugins with a hook.
 fn with_hook(placer: &Placer, record: &Record, hook: Hooks) -> Vec<usize> {
     let Some(profile) = placer.profiles.get(record.profile) else { return Vec::new() };
-    profile.with_hook(hook).filter(|p| record.plugins.contains(p)).collect()
+    profile.plugins.with_hook(hook).filter(|p| record.plugins.contains(p)).collect()
 }
 
 fn ask<R>(
@@ -401,11 +404,13 @@ fn ask<R>(
     let Some(profile) = placer.profiles.get_mut(record.profile) else {
         return Err(CallError::Failed("the scheduler profile no longer exists".to_owned()));
     };
-    let placement = Placement { fields: profile.fields_of(plugin, &record.def), ..record.base.clone() };
-    profile.call(plugin, &record.def, &placer.table, true, now, |p| ask(p, &placement))
+    let placement =
+        Placement { fields: record.def.fields_for(&profile.plugins, plugin), ..record.base.clone() };
+    PodCalls::new(&mut profile.plugins, &record.def, &placer.table, now)
+        .call(plugin, true, |p| ask(p, &placement))
 }
 
 fn failure(placer: &Placer, record: &Record, point: &str, plugin: usize, message: &str) -> Cause {
-    let name = placer.profiles.get(record.profile).map_or("", |p| p.plugin_name(plugin));
+    let name = placer.profiles.get(record.profile).map_or("", |p| p.plugins.name(plugin));
     Cause::Failed(format!("running {point} plugin {name:?}: {message}"))
 }

@@ -2,7 +2,6 @@
 
 use super::Placer;
 use crate::framework::EventSet;
-use crate::profile::Profile;
 
 impl Placer {
     /// Sets the time in milliseconds since 1970. Returns whether any results have expired.
@@ -20,6 +19,6 @@ impl Placer {
 
     /// Whether any results expire at the next full minute.
     pub(crate) fn has_read_clock(&self) -> bool {
-        self.profiles.iter().any(Profile::has_read_clock)
+        self.profiles.iter().any(|profile| profile.plugins.has_read_clock())
     }
 }

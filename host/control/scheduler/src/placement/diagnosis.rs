@@ -40,7 +40,7 @@ impl Evaluator<'_> {
             return Ok(diagnosis);
         }
         let feasible = class.feasible().to_vec();
-        let mut rejected = self.profile.all_reasons(self.id, self.table, self.now)?;
+        let mut rejected = self.profile.explainer(self.id, self.table, self.now).all_reasons()?;
 
         let nominees = self.nominated_rows(uid, |_| true);
         let fitting: Vec<Row<'_>> =
@@ -67,7 +67,7 @@ impl Evaluator<'_> {
 }
 
 fn rejection(profile: &Profile, plugin: usize, reason: &Reason, shortage: Option<Shortage>) -> Rejection {
-    Rejection { plugin: profile.plugin_name(plugin).to_owned(), reason: truncated(&reason.text), shortage }
+    Rejection { plugin: profile.plugins.name(plugin).to_owned(), reason: truncated(&reason.text), shortage }
 }
 
 /// Looks up what a pod requests and what nodes have.

@@ -52,7 +52,11 @@ impl Placer {
         if let Some(slot) = slot {
             self.shift(&uid, slot, -1);
         }
-        let outcome = self.profiles.first_mut().map(|profile| profile.try_pod(&pod, &self.table, now));
+        let outcome = self
+            .profiles
+            .first_mut()
+            .and_then(|profile| profile.plugins.loaded.first_mut())
+            .map(|plugin| plugin.try_pod(&pod, &self.table, now));
         if let Some(slot) = slot {
             self.shift(&uid, slot, 1);
         }

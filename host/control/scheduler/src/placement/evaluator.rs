@@ -6,7 +6,7 @@ use crate::disruption::Budgets;
 use crate::error::Failed;
 use crate::framework::{EventSet, PluginError, PodDependency, Proposal, Reason, SchedulerPlugin};
 use crate::pod::Uid;
-use crate::profile::{CallError, ClassDef, FilterResult, Profile, Row};
+use crate::profile::{CallError, ClassDef, FilterResult, PodCalls, Profile, Row};
 use crate::table::{NodeTable, PodChange, Slot};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -119,7 +119,7 @@ impl<'a> Evaluator<'a> {
 
     /// The results of the last evaluation.
     pub(crate) fn results(&self) -> Option<&Class> {
-        self.profile.class(self.id)
+        self.profile.classes.get(self.id)
     }
 
     /// The nodes that passed the last evaluation, as a bit set.
@@ -147,17 +147,17 @@ impl<'a> Evaluator<'a> {
 
     /// Returns why the nodes were rejected.
     pub(crate) fn explain(&mut self) -> Result<Arc<Unfit>, Failed> {
-        self.profile.explain(self.id, self.table, self.now)
+        self.profile.explainer(self.id, self.table, self.now).unfit()
     }
 
     /// Returns whether the class fits each row's node after the row's changes.
     pub(crate) fn overlay(&mut self, rows: &[Row<'_>]) -> Result<Vec<bool>, Failed> {
-        self.profile.overlay(self.id, self.table, rows, self.now)
+        Ok(self.judge(rows)?.into_iter().map(|result| result == FilterResult::Fits).collect())
     }
 
     /// Like [`Self::overlay`], but also returns which plugin rejects a row.
     pub(crate) fn judge(&mut self, rows: &[Row<'_>]) -> Result<Vec<FilterResult>, Failed> {
-        self.profile.judge(self.id, self.table, rows, self.now)
+        self.profile.overlay(self.id, self.table, rows, self.now)
     }
 
     /// Returns the rows that are rejected after their changes, each with its plugin.
@@ -195,7 +195,7 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn reasons_under(&mut self, rows: &[(Row<'_>, usize)]) -> Result<Vec<Vec<Reason>>, Failed> {
         let Self { ref mut profile, ref mut table, id: class, now, .. } = *self;
         let asked: Vec<(Slot, usize)> = rows.iter().map(|((slot, _), by)| (*slot, *by)).collect();
-        let mut reasons = profile.reasons_of(class, &asked, table, now)?;
+        let mut reasons = profile.explainer(class, table, now).reasons_of(&asked)?;
         let few = rows.iter().map(|((_, pods), _)| pods.len()).sum::<usize>() <= MAX_MOVES;
         let moved: Vec<&Row<'_>> = rows
             .iter()
@@ -208,7 +208,7 @@ impl<'a> Evaluator<'a> {
 
             let reported = profile
                 .evaluate(class, table, now)
-                .and_then(|()| profile.reasons_of(class, &asked, table, now));
+                .and_then(|()| profile.explainer(class, table, now).reasons_of(&asked));
             moved
                 .iter()
                 .for_each(|(slot, pods)| pods.iter().for_each(|pod| shift(table, *slot, undone(*pod))));
@@ -223,10 +223,14 @@ impl<'a> Evaluator<'a> {
 
         for (known, (_, by)) in reasons.iter_mut().zip(rows) {
             if known.is_empty() {
-                known.push(Reason { text: profile.plugin_name(*by).to_owned(), unresolvable: false });
+                known.push(Reason { text: profile.plugins.name(*by).to_owned(), unresolvable: false });
             }
         }
         Ok(reasons)
+    }
+
+    const fn calls(&mut self) -> PodCalls<'_> {
+        PodCalls::new(&mut self.profile.plugins, self.def, self.table, self.now)
     }
 
     /// Calls one plugin about the class, without updating its copy of the table.
@@ -235,46 +239,45 @@ impl<'a> Evaluator<'a> {
         plugin: usize,
         ask: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<R, PluginError>,
     ) -> Result<R, CallError> {
-        self.profile.call(plugin, self.def, self.table, false, self.now, ask)
+        self.calls().call(plugin, false, ask)
     }
 
     /// Returns the pod fields that a plugin has declared.
     pub(crate) fn fields(&self, plugin: usize) -> Arc<[u8]> {
-        self.profile.fields_of(plugin, self.def)
+        self.def.fields_for(&self.profile.plugins, plugin)
     }
 
     pub(crate) fn plugin_name(&self, plugin: usize) -> &str {
-        self.profile.plugin_name(plugin)
+        self.profile.plugins.name(plugin)
     }
 
     /// Returns the events that may help a pod that a plugin has rejected.
     pub(crate) fn plugin_events(&self, plugin: usize) -> EventSet {
-        self.profile.plugin_events(plugin)
+        self.profile.plugins.events(plugin)
     }
 
     /// Returns a plugin that had no result in the last evaluation.
     pub(crate) fn missing_plugin(&self) -> Option<&str> {
-        self.profile.missing_from(self.id)
+        self.profile.results(self.id).missing_plugin()
     }
 
     pub(crate) fn rejecting_plugins(&self, slot: Slot) -> Vec<String> {
-        self.profile.rejecting_plugins(self.id, slot)
+        self.profile.results(self.id).rejecting_plugins(slot)
     }
 
     /// Returns the class's filters that may accept a node because another pod was placed.
     pub(crate) fn filters_waiting_for_pods(&self) -> Vec<PodDependency> {
-        self.profile.filters_waiting_for_pods(self.id)
+        self.profile.results(self.id).filters_waiting_for_pods()
     }
 
     /// Whether the results can depend on measured usage.
     pub(crate) fn reads_usage(&self) -> bool {
-        self.profile.reads_usage()
+        self.profile.plugins.reads_usage()
     }
 
     /// Asks the rebalancing plugins about a move.
     pub(crate) fn approve_move(&mut self, proposal: &Proposal) -> Result<(), CallError> {
-        self.profile
-            .agrees(self.def, self.table, true, self.now, |plugin, pod| plugin.approve_move(pod, proposal))
+        self.calls().agrees(true, |plugin, pod| plugin.approve_move(pod, proposal))
     }
 }
 

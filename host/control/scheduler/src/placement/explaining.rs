@@ -32,9 +32,14 @@ impl Placer {
 
         let Some(profile) = self.profiles.get(open.class.profile) else { return };
         let (node, verdicts) = match picked {
-            Ok(slot) => {
-                (slot.and_then(|s| self.table.name(s).cloned()), profile.sample(open.id, *slot, &self.table))
-            }
+            Ok(slot) => (
+                slot.and_then(|s| self.table.name(s).cloned()),
+                profile
+                    .classes
+                    .get(open.id)
+                    .map(|class| Verdicts::sample(&profile.plugins, class, *slot, &self.table))
+                    .unwrap_or_default(),
+            ),
             Err(_) => (None, Verdicts::default()),
         };
 
@@ -100,11 +105,11 @@ impl Placer {
         let reads_usage = self.reads_usage();
         let Self { profiles, table, pods, .. } = self;
         let pod = pods.get(question.uid.as_str()).ok_or(ExplainError::UnknownPod)?;
-        let Some(profile) = profiles.iter_mut().find(|profile| profile.name() == facts.scheduler) else {
+        let Some(profile) = profiles.iter_mut().find(|profile| profile.name == facts.scheduler) else {
             return Err(ExplainError::UnknownProfile(facts.scheduler.to_string()));
         };
 
-        let def = profile.define(&facts.value);
+        let def = profile.definitions.define(&facts.value);
         let id = profile.open(&def);
         // Remove the pod so that it does not conflict with itself. Skip a deleted node, whose slot would be freed.
         let own = match pod.state {
@@ -115,7 +120,9 @@ impl Placer {
         own.inspect(|slot| table.remove_pod(*slot, &pod.footprint));
         own.inspect(|slot| shift_watched(table, pod, *slot, -1));
         own.filter(|_| reads_usage).inspect(|slot| table.add_unmeasured(*slot, &pod.footprint, -1));
-        let answer = profile.evaluate(id, table, now).and_then(|()| profile.answer(id, question, table, now));
+        let answer = profile
+            .evaluate(id, table, now)
+            .and_then(|()| Verdicts::query(&mut profile.explainer(id, table, now), question));
         own.inspect(|slot| table.add_pod_at(*slot, &pod.footprint));
         own.inspect(|slot| shift_watched(table, pod, *slot, 1));
         own.filter(|_| reads_usage).inspect(|slot| table.add_unmeasured(*slot, &pod.footprint, 1));

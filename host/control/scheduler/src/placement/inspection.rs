@@ -33,14 +33,14 @@ impl Placer {
             spec.remove("nodeName");
         }
 
-        let profile = self.profiles.iter().position(|profile| profile.name() == facts.scheduler);
+        let profile = self.profiles.iter().position(|profile| profile.name == facts.scheduler);
         let class = profile.and_then(|profile| self.plugins().define(profile, &facts.value));
         class.ok_or(ExplainError::UnknownProfile(facts.scheduler))
     }
 
     pub(crate) fn pod_fields(&mut self, uid: &Uid, plugin: usize) -> Result<Arc<[u8]>, ExplainError> {
         let class = self.class_without_node(uid)?;
-        Ok(self.profiles[class.profile].fields_of(plugin, &class.def))
+        Ok(class.def.fields_for(&self.profiles[class.profile].plugins, plugin))
     }
 
     pub(crate) fn evaluate(&mut self, uid: &Uid, now: Instant) -> Result<Evaluation, ExplainError> {

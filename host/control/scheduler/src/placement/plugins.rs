@@ -9,7 +9,7 @@ use crate::framework::{EventSet, Hooks, PluginError, RebalanceSettings, Schedule
 use crate::isolation::Subject;
 use crate::objects::WatchKey;
 use crate::pod::Uid;
-use crate::profile::{Blocked, CallError, Fits, Profile, Prospect, Rejections};
+use crate::profile::{Blocked, CallError, Fits, PodCalls, Profile, Prospect, Rejections};
 use crate::queue::SortKey;
 use crate::table::NodeTable;
 use orlop_apimachinery::{Object, raw};
@@ -85,16 +85,16 @@ impl Plugins<'_> {
         now: Instant,
         call: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
     ) -> Result<T, PluginError> {
-        let Some(profile) = self.profiles.iter_mut().find(|it| it.name() == profile) else {
+        let Some(profile) = self.profiles.iter_mut().find(|it| it.name == profile) else {
             return Err(PluginError::Refused { message: format!("there is no profile {profile:?}") });
         };
-        profile.ask(plugin, self.table, true, now, call)
+        profile.plugins.ask(plugin, self.table, true, now, call)
     }
 
     /// Sends the changes of watched objects to the plugins.
     pub(crate) fn sync_objects(&mut self, now: Instant) {
         for profile in self.profiles.iter_mut() {
-            let events = profile.sync_objects(self.table, now);
+            let events = profile.plugins.sync_objects(self.table, now);
             self.events.note(events);
         }
     }
@@ -102,13 +102,17 @@ impl Plugins<'_> {
     /// Sends the placed pods to the plugins that read them, instead of before their next call.
     pub(crate) fn sync_placed_pods(&mut self, now: Instant) {
         for profile in self.profiles.iter_mut() {
-            profile.sync_placed_pods(self.table, now);
+            profile.plugins.sync_placed_pods(self.table, now);
         }
     }
 
     /// Returns the class of a parsed pod in a profile.
     pub(crate) fn define(&mut self, profile: usize, pod: &Value) -> Option<PodClass> {
-        Some(PodClass { profile, def: self.profiles.get_mut(profile)?.define(pod) })
+        Some(PodClass { profile, def: self.profiles.get_mut(profile)?.definitions.define(pod) })
+    }
+
+    fn calls<'c>(&'c mut self, class: &'c PodClass, now: Instant) -> Option<PodCalls<'c>> {
+        Some(PodCalls::new(&mut self.profiles.get_mut(class.profile)?.plugins, &class.def, self.table, now))
     }
 
     /// Returns why a plugin keeps such pods out of the queue. `ask_again` ignores the cached result.
@@ -118,12 +122,11 @@ impl Plugins<'_> {
         ask_again: bool,
         now: Instant,
     ) -> Result<Option<Arc<Blocked>>, Failed> {
-        let Some(profile) = self.profiles.get_mut(class.profile) else { return Ok(None) };
-        profile.gate(&class.def, ask_again, self.table, now)
+        self.calls(class, now).map_or(Ok(None), |mut calls| calls.gate(ask_again))
     }
 
     pub(crate) fn sort_key(&mut self, class: &PodClass, priority: i32, now: Instant) -> Option<SortKey> {
-        Some(self.profiles.get_mut(class.profile)?.sort_key(&class.def, priority, self.table, now))
+        Some(self.calls(class, now)?.sort_key(priority))
     }
 
     /// Returns whether such pods fit any node, or `None` if a plugin fails.
@@ -131,12 +134,13 @@ impl Plugins<'_> {
         self.profiles.get_mut(class.profile)?.fits_now(&class.def, self.table, now).ok()
     }
 
-    /// See [`Profile::rejections`].
+    /// See [`Rejections::of`].
     pub(crate) fn rejections(&self, class: &PodClass) -> Option<Rejections> {
-        self.profiles.get(class.profile)?.rejections(&class.def, self.table)
+        let Profile { plugins, classes, .. } = self.profiles.get(class.profile)?;
+        Rejections::of(plugins, classes.get(classes.find(&class.def)?)?, self.table)
     }
 
-    /// See [`Profile::recheck`].
+    /// See [`Rejections::recheck`].
     pub(crate) fn recheck(
         &mut self,
         class: &PodClass,
@@ -144,10 +148,10 @@ impl Plugins<'_> {
         noted: EventSet,
         now: Instant,
     ) -> Option<Prospect> {
-        self.profiles.get_mut(class.profile)?.recheck(&class.def, rejections, noted, self.table, now)
+        rejections.recheck(&mut self.calls(class, now)?, noted)
     }
 
-    /// See [`Profile::may_help_preemption`].
+    /// See [`Rejections::may_help_preemption`].
     pub(crate) fn may_help_preemption(
         &self,
         class: &PodClass,
@@ -156,12 +160,12 @@ impl Plugins<'_> {
         noted: EventSet,
     ) -> bool {
         let profile = self.profiles.get(class.profile);
-        profile.is_some_and(|profile| profile.may_help_preemption(before, after, noted, self.table))
+        profile.is_some_and(|profile| before.may_help_preemption(&profile.plugins, after, noted, self.table))
     }
 
     /// Returns the plugin that preempts for such pods.
     pub(crate) fn post_filter(&self, class: &PodClass) -> Option<usize> {
-        self.profiles.get(class.profile)?.post_filter(&class.def)
+        class.def.post_filter(&self.profiles.get(class.profile)?.plugins)
     }
 
     /// Returns the positions and names of the profiles that have a plugin with a hook.
@@ -169,18 +173,18 @@ impl Plugins<'_> {
         self.profiles
             .iter()
             .enumerate()
-            .filter(move |(_, profile)| profile.with_hook(hook).next().is_some())
-            .map(|(at, profile)| (at, profile.name()))
+            .filter(move |(_, profile)| profile.plugins.with_hook(hook).next().is_some())
+            .map(|(at, profile)| (at, profile.name.as_str()))
     }
 
     pub(crate) fn rebalance_settings(&mut self, profile: usize, now: Instant) -> Option<RebalanceSettings> {
-        self.profiles.get_mut(profile)?.rebalance_settings(self.table, now)
+        self.profiles.get_mut(profile)?.plugins.rebalance_settings(self.table, now)
     }
 
     /// Asks the rebalancing plugins whether such a pod may move at all.
     pub(crate) fn movable(&mut self, class: &PodClass, now: Instant) -> Result<(), CallError> {
-        self.profiles[class.profile]
-            .agrees(&class.def, self.table, false, now, |plugin, pod| plugin.movable(pod))
+        PodCalls::new(&mut self.profiles[class.profile].plugins, &class.def, self.table, now)
+            .agrees(false, |plugin, pod| plugin.movable(pod))
     }
 
     /// Returns the plugins that have made a slow call since this was last asked. A search would restart them, so those
@@ -188,8 +192,11 @@ impl Plugins<'_> {
     pub(crate) fn take_slow_plugins(&mut self, binder: &Binder) -> Vec<SlowPlugin> {
         let mut slow = Vec::new();
         for (at, profile) in self.profiles.iter_mut().enumerate() {
-            let plugins = profile.take_slow_plugins().into_iter();
-            slow.extend(plugins.map(|plugin| SlowPlugin { profile: at, plugin }));
+            for (plugin, loaded) in profile.plugins.loaded.iter_mut().enumerate() {
+                if loaded.take_is_slow() {
+                    slow.push(SlowPlugin { profile: at, plugin });
+                }
+            }
         }
 
         slow.retain(|it| !binder.depends_on(it.profile, it.plugin));
@@ -205,9 +212,9 @@ impl Plugins<'_> {
             let def = class.as_ref().filter(|class| class.profile == slow.profile).map(|class| &*class.def);
             if def.is_some() == step.pod.is_some()
                 && let Some(profile) = self.profiles.get_mut(slow.profile)
+                && let Some(plugin) = profile.plugins.loaded.get_mut(slow.plugin)
             {
-                is_isolated |=
-                    profile.isolate_slow_inputs(slow.plugin, &step.namespace, def, self.table, now);
+                is_isolated |= plugin.isolate_slow_inputs(&step.namespace, def, self.table, now);
             }
         }
 
@@ -217,8 +224,12 @@ impl Plugins<'_> {
     }
 
     pub(super) fn report_isolated(&mut self, actions: &mut Vec<Action>) {
-        for profile in self.profiles.iter_mut() {
-            for (plugin, notice) in profile.take_notices() {
+        for Profile { name: scheduler, plugins, .. } in self.profiles.iter_mut() {
+            let notices = plugins
+                .loaded
+                .iter_mut()
+                .flat_map(|plugin| plugin.take_notices().into_iter().map(|notice| (plugin.name(), notice)));
+            for (plugin, notice) in notices {
                 let mut objects: Vec<&Object> = match &notice.subject {
                     Subject::Object(object) => vec![object],
                     Subject::Pods(serial) => {
@@ -232,8 +243,8 @@ impl Plugins<'_> {
 
                 actions.extend(objects.into_iter().take(MAX_PODS).map(|object| Action::Isolated {
                     object: Box::new(reference(object)),
-                    scheduler: profile.name().into(),
-                    message: notice.message(&plugin).into(),
+                    scheduler: scheduler.as_str().into(),
+                    message: notice.message(plugin).into(),
                 }));
             }
         }

@@ -161,7 +161,7 @@ impl Placer {
 
     /// Determines the class and the footprint of a pod that the API server reports as unbound.
     pub(crate) fn classify(&mut self, object: &Arc<Object>, facts: &PodFacts) -> ParsedPod {
-        let profile = self.profiles.iter().position(|p| p.name() == facts.scheduler);
+        let profile = self.profiles.iter().position(|p| p.name == facts.scheduler);
         let ours = profile.filter(|_| !object.is_being_deleted());
         let nominated = facts.value.pointer("/status/nominatedNodeName").and_then(serde_json::Value::as_str);
         let parsed = ParsedPod {
@@ -255,7 +255,7 @@ impl Placer {
 fn foreign(profiles: &[Profile], object: &Object) -> Option<ParsedPod> {
     let name = object.written("spec.schedulerName")?;
     let scheduler = raw::string(&name).filter(|name| !name.is_empty() && !name.contains('\\'))?;
-    let is_foreign = profiles.iter().all(|profile| profile.name() != scheduler)
+    let is_foreign = profiles.iter().all(|profile| profile.name != scheduler)
             && object.written("spec.nodeName").is_none()
             && object.written("status.phase").is_none_or(|phase| phase == "\"Pending\"")
             && object.written("status.nominatedNodeName").is_none()

@@ -33,19 +33,19 @@ impl Placer {
     /// What the plugins of all profiles watch.
     #[must_use]
     pub(crate) fn watches(&self) -> BTreeSet<WatchKey> {
-        self.profiles.iter().flat_map(|p| p.watches().cloned()).collect()
+        self.profiles.iter().flat_map(|p| p.plugins.watches().cloned()).collect()
     }
 
     /// Whether a plugin has begun to read a pod field that the classes lack.
     pub(crate) fn has_outdated_classes(&self) -> bool {
-        self.profiles.iter().any(Profile::has_outdated_definitions)
+        self.profiles.iter().any(|profile| profile.definitions.is_outdated())
     }
 
     /// Adapts the pod parser to that field. All unplaced pods must then be classified again.
     pub(crate) fn renew_classes(&mut self) {
         let mut profiles = std::mem::take(&mut self.profiles);
         for profile in &mut profiles {
-            profile.take_outdated_definitions();
+            profile.drop_outdated_definitions();
         }
         self.set_profiles(profiles);
     }
@@ -61,7 +61,8 @@ impl Placer {
         let watches = self.watches();
         self.table.objects_mut().retain(&watches);
         self.show_assumed_pods();
-        self.usage.set_enabled(self.profiles.iter().any(Profile::reads_usage), &mut self.table);
+        self.usage
+            .set_enabled(self.profiles.iter().any(|profile| profile.plugins.reads_usage()), &mut self.table);
 
         self.siblings = Siblings::of(&self.profiles);
         self.unread = UnreadFields::new(|field| reads(&self.profiles, field));
@@ -71,7 +72,12 @@ impl Placer {
         );
         self.parse_reference_pods();
 
-        let fields = self.profiles.iter().flat_map(Profile::placed_pod_fields).map(str::to_owned).collect();
+        let fields = self
+            .profiles
+            .iter()
+            .flat_map(|profile| profile.plugins.placed_pod_fields())
+            .map(str::to_owned)
+            .collect();
         if self.table.placed_mut().read(fields) {
             self.reaccount(|_| true);
         }
@@ -90,11 +96,11 @@ impl Placer {
 
     /// Returns the positions of the profiles and plugins that the plans keep. Fails if one does not exist.
     pub(crate) fn kept_by(&self, plans: &[Plan]) -> Result<HashSet<(usize, usize)>, PlanError> {
-        let find = |name: &str, all: &[Profile]| all.iter().position(|p| p.name() == name);
+        let find = |name: &str, all: &[Profile]| all.iter().position(|p| p.name == name);
         for plan in plans {
             let old = find(&plan.name, &self.profiles).and_then(|at| self.profiles.get(at));
             let keeps = plan.plugins.iter().any(|p| matches!(p, Planned::Kept { .. }));
-            if keeps && old.is_none_or(|old| !old.has_all_of(plan)) {
+            if keeps && old.is_none_or(|old| !plan.can_follow(old)) {
                 return Err(PlanError { profile: plan.name.clone() });
             }
         }
@@ -103,7 +109,7 @@ impl Placer {
         for plan in plans {
             let Some(at) = find(&plan.name, &self.profiles) else { continue };
             let Some(old) = self.profiles.get(at) else { continue };
-            stays.extend(old.kept_by(plan).into_iter().map(|plugin| (at, plugin)));
+            stays.extend(plan.kept_in(old).into_iter().map(|plugin| (at, plugin)));
         }
         Ok(stays)
     }
@@ -116,10 +122,10 @@ impl Placer {
 
         let mut moves = Moves::default();
         for plan in plans {
-            let is_it = |p: &Option<Profile>| p.as_ref().is_some_and(|p| p.name() == plan.name);
+            let is_it = |p: &Option<Profile>| p.as_ref().is_some_and(|p| p.name == plan.name);
             let at = before.iter().position(is_it);
             let old = at.and_then(|at| before.get_mut(at)).and_then(Option::take);
-            let (profile, places) = Profile::following(plan, old);
+            let (profile, places) = plan.install(old);
             if let Some(at) = at {
                 moves.profiles.insert(at, profiles.len());
                 let moved = places.iter().enumerate().filter_map(|(old, new)| Some(((at, old), (*new)?)));

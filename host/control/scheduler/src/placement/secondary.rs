@@ -75,9 +75,7 @@ impl Placer {
     /// Returns the schedulers whose pods may be preempted, or `None` for all. Another scheduler ignores our nominations, so it
     /// would put the replacement of its pod into the freed capacity.
     pub(crate) fn preemptible_schedulers(&self) -> Option<Vec<String>> {
-        self.secondary
-            .as_ref()
-            .map(|_| self.profiles.iter().map(|profile| profile.name().to_owned()).collect())
+        self.secondary.as_ref().map(|_| self.profiles.iter().map(|profile| profile.name.clone()).collect())
     }
 
     /// Drops the actions that would tell another scheduler's pod about our nominations or plugins.
@@ -86,7 +84,7 @@ impl Placer {
             return;
         }
 
-        let is_ours = |scheduler: &str| self.profiles.iter().any(|profile| profile.name() == scheduler);
+        let is_ours = |scheduler: &str| self.profiles.iter().any(|profile| profile.name == scheduler);
         actions.retain(|action| match action {
             Action::Withdraw { pod } => is_ours(&pod.scheduler),
             Action::Isolated { object, message, .. }

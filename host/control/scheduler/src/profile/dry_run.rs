@@ -3,7 +3,6 @@
 //! Plugins only return decisions, and these are discarded, so the cluster is not affected. The trial of a new revision
 //! uses this, and so does the search for the cause of a failure.
 
-use super::Profile;
 use super::evaluate::{filter_rows, prepare_class, score_rows};
 use super::loaded::Loaded;
 use crate::class::{Answers, bit, put_bit};
@@ -59,23 +58,20 @@ fn answered<T>(result: Result<T, PluginError>) -> Result<Option<T>, PluginError>
     }
 }
 
-impl Profile {
-    /// Tries the first plugin, which must have no other use.
+impl Loaded {
+    /// Tries a plugin that has no other use.
     pub(crate) fn try_pod(&mut self, pod: &Value, table: &NodeTable, now: Instant) -> PodOutcome {
-        let Some(loaded) = self.plugins.first_mut() else { return PodOutcome::NotSelected };
-        let is_rule = loaded.enabled.plugin.details().is_some();
+        let is_rule = self.enabled.plugin.details().is_some();
         if is_rule {
-            loaded.add_pod_name();
+            self.add_pod_name();
         }
 
         // The first failure may come from a busy host, or from an object that is isolated now.
-        let result = loaded.try_pod(pod, table, now).or_else(|_| loaded.try_pod(pod, table, now));
+        let result = self.try_once(pod, table, now).or_else(|_| self.try_once(pod, table, now));
         result.unwrap_or_else(|error| PodOutcome::Failed(error.to_string()))
     }
-}
 
-impl Loaded {
-    fn try_pod(&mut self, pod: &Value, table: &NodeTable, now: Instant) -> Result<PodOutcome, PluginError> {
+    fn try_once(&mut self, pod: &Value, table: &NodeTable, now: Instant) -> Result<PodOutcome, PluginError> {
         self.sync_objects(table, now)?;
         self.sync_mirror(table, now)?;
         self.exercise(pod, table).inspect_err(|error| {

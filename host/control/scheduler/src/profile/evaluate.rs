@@ -1,13 +1,14 @@
 //! Updates a class incrementally: syncs the mirrors, then calls the plugins for the rows that changed.
 
 use super::loaded::Loaded;
+use super::pod_name::provide_name;
 use super::recovery::must_repeat;
 use super::sample::Sampler;
 use super::stale_rows::union;
-use super::{Failed, Profile, refusal};
+use super::{Definitions, Failed};
 use crate::class::{Answers, Class, MAX_NODE_SCORE, RowResult, bit, put_bit};
 use crate::columns::ColumnSet;
-use crate::framework::{ExactScore, Normalize, PluginError, Prepared, Rows, SchedulerPlugin};
+use crate::framework::{ExactScore, Normalize, PluginError, Prepared, Reason, Rows, SchedulerPlugin};
 use crate::table::{NodeTable, Slot};
 use serde_json::Value;
 use std::time::Instant;
@@ -19,47 +20,37 @@ const MAX_REMEMBERED_ROWS: usize = 8;
 /// How often a class is evaluated in a row while plugins recover from failures.
 const MAX_PASSES: u32 = 8;
 
-impl Profile {
-    /// Updates a class to the current state of the table.
-    ///
-    /// # Errors
-    /// [`Failed`] if a required filter plugin failed. The class must not be read then.
-    pub fn evaluate(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<(), Failed> {
-        self.update(id, false, table, now)
-    }
+/// The search for the nodes that fit one class, and for their scores.
+pub(super) struct Evaluation<'a> {
+    pub(super) plugins: &'a mut [Loaded],
+    pub(super) definitions: &'a mut Definitions,
+    /// `None` if it is closed.
+    pub(super) class: Option<&'a mut Class>,
+    /// Set if the search may stop early.
+    pub(super) sampler: Option<&'a mut Sampler>,
+    pub(super) table: &'a NodeTable,
+    pub(super) now: Instant,
+}
 
-    /// Like [`Self::evaluate`], but with `percentageOfNodesToScore`, only the nodes of the next sample are feasible.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn evaluate_sample(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<(), Failed> {
-        self.update(id, true, table, now)
-    }
-
-    fn update(&mut self, id: u32, may_sample: bool, table: &NodeTable, now: Instant) -> Result<(), Failed> {
+impl Evaluation<'_> {
+    pub(super) fn run(mut self) -> Result<(), Failed> {
         for _ in 0..MAX_PASSES {
-            let result = self.update_with_recovery(id, may_sample, table, now);
-            if !self.provide_name(id)? {
+            let result = self.update_with_recovery();
+            if !provide_name(self.plugins, self.definitions, self.class.as_deref_mut())? {
                 return result;
             }
         }
         // The pod has no name, so the failure policy applies.
-        self.update_with_recovery(id, may_sample, table, now)
+        self.update_with_recovery()
     }
 
-    fn update_with_recovery(
-        &mut self,
-        id: u32,
-        may_sample: bool,
-        table: &NodeTable,
-        now: Instant,
-    ) -> Result<(), Failed> {
-        let Self { plugins, classes, sampler, .. } = self;
-        let mut sampler = sampler.as_mut().filter(|it| may_sample && it.size(table.nodes()) < table.nodes());
-        let Some(class) = classes.get_mut(&id) else { return Ok(()) };
+    fn update_with_recovery(&mut self) -> Result<(), Failed> {
+        let Some(class) = self.class.as_deref_mut() else { return Ok(()) };
+
         let mut passes = 0;
         loop {
-            let result = update_results(plugins, class, sampler.as_deref_mut(), table, now);
+            let result =
+                update_results(self.plugins, class, self.sampler.as_deref_mut(), self.table, self.now);
             if result.is_err() {
                 // The results are only partly updated, so drop them all.
                 class.answers.iter_mut().for_each(Answers::clear);
@@ -67,7 +58,7 @@ impl Profile {
             }
 
             passes += 1;
-            if !must_repeat(plugins, &class.pod, table, now)? || passes == MAX_PASSES {
+            if !must_repeat(self.plugins, &class.pod, self.table, self.now)? || passes == MAX_PASSES {
                 return result;
             }
         }
@@ -360,7 +351,7 @@ fn prepare_with(
     let may_reject = loaded.filters() && !(may_be_left_out && loaded.enabled.plugin.is_placeholder());
     let prepared = match loaded.enabled.plugin.prepare(answers.number, &fields) {
         Err(PluginError::Refused { message }) if may_reject => {
-            Prepared { rejected: Some(refusal(&message)), ..Prepared::default() }
+            Prepared { rejected: Some(Reason { text: message, unresolvable: true }), ..Prepared::default() }
         }
         other => other?,
     };

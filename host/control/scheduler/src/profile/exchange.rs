@@ -1,8 +1,7 @@
 //! Replaces a profile while kept plugins retain their state.
 
-use super::{ClassDef, Enabled, Profile, gates, loaded::Loaded};
+use super::{Enabled, Loaded, PluginChain, Profile};
 use crate::framework::Hooks;
-use std::sync::Arc;
 
 /// A profile to install.
 pub struct Plan {
@@ -46,70 +45,54 @@ impl Plan {
             }
         }
     }
-}
 
-impl Profile {
-    /// Whether the profile has all plugins that the plan keeps.
-    pub(crate) fn has_all_of(&self, plan: &Plan) -> bool {
-        plan.plugins.iter().all(|planned| match planned {
-            Planned::Opened(_) => true,
-            Planned::Kept { name, .. } => self.position(name).is_some(),
+    /// Whether a profile has all plugins that the plan keeps.
+    pub(crate) fn can_follow(&self, old: &Profile) -> bool {
+        self.kept_names().all(|name| position(old, name).is_some())
+    }
+
+    /// Returns the positions in a profile of the plugins that the plan keeps.
+    pub(crate) fn kept_in(&self, old: &Profile) -> Vec<usize> {
+        self.kept_names().filter_map(|name| position(old, name)).collect()
+    }
+
+    fn kept_names(&self) -> impl Iterator<Item = &str> {
+        self.plugins.iter().filter_map(|planned| match planned {
+            Planned::Opened(_) => None,
+            Planned::Kept { name, .. } => Some(name.as_str()),
         })
     }
 
-    fn position(&self, name: &str) -> Option<usize> {
-        self.plugins.iter().position(|p| p.descriptor.name == name)
-    }
+    /// Builds the profile, and returns the new position of each plugin of `old`. Open classes are closed.
+    pub(crate) fn install(self, old: Option<Profile>) -> (Profile, Vec<Option<usize>>) {
+        let mut old = old.unwrap_or_else(|| Profile::new(self.name.clone(), Vec::new()));
+        let kept = self.kept_in(&old);
+        old.classes.close_all(&mut old.plugins.loaded, kept.into_iter());
 
-    /// The positions of the plugins that a plan keeps.
-    pub(crate) fn kept_by(&self, plan: &Plan) -> Vec<usize> {
-        let name = |planned: &Planned| match planned {
-            Planned::Opened(_) => None,
-            Planned::Kept { name, .. } => self.position(name),
-        };
-        plan.plugins.iter().filter_map(name).collect()
-    }
-
-    /// Builds the profile for a plan and returns the new position of each plugin of `old`. Open classes are closed.
-    pub(crate) fn following(plan: Plan, old: Option<Self>) -> (Self, Vec<Option<usize>>) {
-        let mut old = old.unwrap_or_else(|| Self::of(plan.name.clone(), Vec::new()));
-        let kept = old.kept_by(&plan);
-        for class in std::mem::take(&mut old.classes).into_values() {
-            for at in &kept {
-                if let (Some(loaded), Some(answers)) = (old.plugins.get_mut(*at), class.answers.get(*at)) {
-                    loaded.release(answers);
-                }
-            }
-        }
-        let mut places = vec![None; old.plugins.len()];
-        let mut stock: Vec<Option<Loaded>> = old.plugins.into_iter().map(Some).collect();
-        let mut plugins = Vec::with_capacity(plan.plugins.len());
-        for planned in plan.plugins {
+        let mut places = vec![None; old.plugins.loaded.len()];
+        let mut stock: Vec<Option<Loaded>> = old.plugins.loaded.into_iter().map(Some).collect();
+        let mut plugins = Vec::with_capacity(self.plugins.len());
+        for planned in self.plugins {
             match planned {
                 Planned::Opened(enabled) => plugins.push(Loaded::new(enabled)),
                 Planned::Kept { name, weight } => {
-                    let of = |p: &Option<Loaded>| p.as_ref().is_some_and(|p| p.descriptor.name == name);
-                    let Some(at) = stock.iter().position(of) else { continue };
-                    let Some(mut loaded) = stock.get_mut(at).and_then(Option::take) else { continue };
+                    let is_it = |plugin: &Option<Loaded>| plugin.as_ref().is_some_and(|it| it.name() == name);
+                    let Some(at) = stock.iter().position(is_it) else { continue };
+                    let Some(mut loaded) = stock[at].take() else { continue };
                     loaded.enabled.weight = weight;
                     loaded.stale.clear();
-                    if let Some(place) = places.get_mut(at) {
-                        *place = Some(plugins.len());
-                    }
+                    places[at] = Some(plugins.len());
                     plugins.push(loaded);
                 }
             }
         }
-        // Continue the class numbers, so that kept plugins do not confuse old and new classes.
-        let new = Self { next_class: old.next_class, clock: old.clock, ..Self::of(plan.name, plugins) };
-        (new.with_orders(&plan.orders).with_sampling(plan.sampling), places)
+
+        // The old cache continues the class numbers, so that kept plugins do not confuse old and new classes.
+        let new = Profile::of(self.name, PluginChain::new(plugins, &self.orders), old.classes);
+        (new.with_sampling(self.sampling), places)
     }
 }
 
-impl ClassDef {
-    /// Returns a copy without the results that are cached by plugin position.
-    pub(crate) fn without_cached_results(&self) -> Arc<Self> {
-        let (key, pod) = (self.key.clone(), self.pod.clone());
-        Arc::new(Self { key, pod, known: gates::Known::default() })
-    }
+fn position(profile: &Profile, plugin: &str) -> Option<usize> {
+    profile.plugins.loaded.iter().position(|loaded| loaded.name() == plugin)
 }

@@ -1,7 +1,7 @@
 //! Explains why a class fits on no node, as the number of nodes per reason.
 
-use super::{Failed, Loaded, Profile};
-use crate::class::{Unfit, bit, put_bit};
+use super::{Failed, Loaded, PluginChain};
+use crate::class::{Class, Unfit, bit, put_bit};
 use crate::framework::{EventSet, Explanation, Hooks, PluginError, Reason};
 use crate::table::{NodeTable, Slot};
 use serde_json::Value;
@@ -14,15 +14,25 @@ const NAMES_NODES: &str = "NodeAffinity";
 /// Its reason for the other nodes.
 const NOT_NAMED: &str = "node(s) didn't satisfy plugin(s) [NodeAffinity]";
 
-impl Profile {
+/// Asks the plugins why they have rejected an evaluated class.
+pub struct Explainer<'a> {
+    pub(super) plugins: &'a mut PluginChain,
+    /// `None` if it is closed, and then no node is rejected.
+    pub(super) class: Option<&'a mut Class>,
+    pub(super) table: &'a NodeTable,
+    pub(super) now: Instant,
+}
+
+impl Explainer<'_> {
     /// Explains why an evaluated class fits on no node. As in Kubernetes, a node counts for the first plugin that
     /// rejected it, and if a PreFilter names nodes, no filter sees the others. The result is cached until the class
     /// changes.
     ///
     /// # Errors
     /// [`Failed`] if a plugin failed.
-    pub fn explain(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<Arc<Unfit>, Failed> {
-        let Self { plugins, classes, .. } = self;
+    pub fn unfit(&mut self) -> Result<Arc<Unfit>, Failed> {
+        let Self { table, now, .. } = *self;
+        let plugins = &mut self.plugins.loaded;
         let nodes = table.nodes();
         let nobody = Unfit {
             nodes,
@@ -35,7 +45,7 @@ impl Profile {
                 .any(|p| p.descriptor.name == "DynamicResources" && p.enabled.hooks.has(Hooks::POST_FILTER)),
             events: EventSet::NODE_ADD.or(EventSet::PROFILE),
         };
-        let Some(class) = classes.get_mut(&id) else { return Ok(Arc::new(nobody)) };
+        let Some(class) = self.class.as_deref_mut() else { return Ok(Arc::new(nobody)) };
         if let Some(unfit) = &class.unfit
             && unfit.nodes == nodes
         {
@@ -48,7 +58,7 @@ impl Profile {
                 unfit.unresolvable = nodes;
                 unfit.resolvable.fill(0);
             }
-            unfit.events = plugins.get(plugin).map_or(Self::any_event(), |p| p.descriptor.events);
+            unfit.events = plugins.get(plugin).map_or(EventSet::ALL, |p| p.descriptor.events);
             let unfit = Arc::new(unfit);
             class.unfit = Some(unfit.clone());
             return Ok(unfit);
@@ -99,25 +109,21 @@ impl Profile {
     }
 
     /// Returns the reasons of all plugins, with their positions, for each node that an evaluated class does not fit. The
-    /// first plugin of a node is the one for which [`Profile::explain`] counts it.
+    /// first plugin of a node is the one for which [`Self::unfit`] counts it.
     ///
     /// # Errors
     /// [`Failed`] if a plugin failed.
-    pub(crate) fn all_reasons(
-        &mut self,
-        id: u32,
-        table: &NodeTable,
-        now: Instant,
-    ) -> Result<BTreeMap<Slot, Vec<(usize, Reason)>>, Failed> {
+    pub(crate) fn all_reasons(&mut self) -> Result<BTreeMap<Slot, Vec<(usize, Reason)>>, Failed> {
         let mut all: BTreeMap<Slot, Vec<(usize, Reason)>> = BTreeMap::new();
-        let Some(class) = self.classes.get(&id) else { return Ok(all) };
+        let Some(class) = self.class.as_deref() else { return Ok(all) };
+        let table = self.table;
         let mut rows = Vec::new();
         for (plugin, answers) in class.answers.iter().enumerate().filter(|(_, a)| a.filters) {
             let is_rejected = |slot: &Slot| table.is_live(*slot) && !bit(&answers.mask, *slot as usize);
             rows.extend((0..table.slots()).filter(is_rejected).map(|slot| (slot, plugin)));
         }
         let names_nodes = names_nodes(&class.pod);
-        for ((slot, plugin), reasons) in rows.iter().zip(self.reasons_of(id, &rows, table, now)?) {
+        for ((slot, plugin), reasons) in rows.iter().zip(self.reasons_of(&rows)?) {
             let of_node = all.entry(*slot).or_default();
             for reason in reasons {
                 let is_first = names_nodes && reason.text == NOT_NAMED;
@@ -131,16 +137,11 @@ impl Profile {
     ///
     /// # Errors
     /// [`Failed`] if a plugin failed.
-    pub(crate) fn reasons_of(
-        &mut self,
-        class: u32,
-        rows: &[(Slot, usize)],
-        table: &NodeTable,
-        now: Instant,
-    ) -> Result<Vec<Vec<Reason>>, Failed> {
+    pub(crate) fn reasons_of(&mut self, rows: &[(Slot, usize)]) -> Result<Vec<Vec<Reason>>, Failed> {
         let mut all = vec![Vec::new(); rows.len()];
-        let Self { plugins, classes, .. } = self;
-        let Some(class) = classes.get(&class) else { return Ok(all) };
+        let Self { table, now, .. } = *self;
+        let plugins = &mut self.plugins.loaded;
+        let Some(class) = self.class.as_deref() else { return Ok(all) };
         for (position, (loaded, answers)) in plugins.iter_mut().zip(&class.answers).enumerate() {
             let rejects = |(slot, by): &(Slot, usize)| *by == position && !bit(&answers.mask, *slot as usize);
             let asked: Vec<(usize, Slot)> = if answers.filters {
@@ -166,15 +167,6 @@ impl Profile {
             }
         }
         Ok(all)
-    }
-
-    /// Returns the nodes where preemption could help, as a packed bit set over slots: those that no filter rejected as
-    /// unresolvable.
-    ///
-    /// # Errors
-    /// [`Failed`] if a plugin failed.
-    pub fn resolvable(&mut self, id: u32, table: &NodeTable, now: Instant) -> Result<Vec<u64>, Failed> {
-        Ok(self.explain(id, table, now)?.resolvable.clone())
     }
 }
 

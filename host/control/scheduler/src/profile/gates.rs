@@ -1,36 +1,16 @@
-//! Plugin calls for the queue and for placement: gates, sort keys, and calls that distinguish a refusal from a failure.
+//! The plugin calls about a pod that need no evaluation of nodes: gates, sort keys, and the hooks of placing and moving.
+//!
+//! They distinguish a refusal from a failure, and a failure is charged to the pod's class.
 
+use super::chain::PluginChain;
 use super::recovery::must_repeat;
-use super::{ClassDef, Failed, Profile};
-use crate::framework::{EventSet, Hooks, PluginError, PodDependency, SchedulerPlugin};
+use super::{ClassDef, Failed};
+use crate::framework::{EventSet, Hooks, PluginError, SchedulerPlugin};
 use crate::queue::SortKey;
 use crate::table::NodeTable;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
-
-/// Cached plugin results for a class definition, which live as long as the definition.
-#[derive(Debug, Default)]
-pub(crate) struct Known {
-    /// Each plugin's projection of the pod.
-    fields: Mutex<Vec<Option<Arc<[u8]>>>>,
-    gate: Mutex<Option<Option<Arc<Blocked>>>>,
-    /// The failures of the plugins that were left out at the gate, by position.
-    pub(super) left_out_gates: Mutex<BTreeMap<usize, String>>,
-    sort: Mutex<Option<SortKey>>,
-    /// Whether the caller of the engine found an attempt to schedule such a pod slow.
-    pub(crate) is_slow: AtomicBool,
-}
-
-impl Known {
-    /// Forgets the gate and the sort key. Pods that are in the queue keep their position.
-    pub(super) fn forget_results(&self) {
-        *self.gate.lock() = None;
-        *self.sort.lock() = None;
-    }
-}
 
 /// Why a pod may not be scheduled yet.
 #[derive(Debug, PartialEq, Eq)]
@@ -58,79 +38,33 @@ impl CallError {
     }
 }
 
-/// The hooks from Reserve to PostBind.
-const PLACING: Hooks =
-    Hooks::RESERVE.or(Hooks::PERMIT).or(Hooks::PRE_BIND).or(Hooks::BIND).or(Hooks::POST_BIND);
+/// Calls the plugins about the pods of one class, which need not be open.
+pub(crate) struct PodCalls<'a> {
+    pub(super) plugins: &'a mut PluginChain,
+    pub(super) def: &'a ClassDef,
+    pub(super) table: &'a NodeTable,
+    pub(super) now: Instant,
+}
 
-impl Profile {
-    /// Whether a plugin has the hook.
-    pub(crate) fn has(&self, plugin: usize, hook: Hooks) -> bool {
-        self.plugins.get(plugin).is_some_and(|p| p.hooks.has(hook))
+impl<'a> PodCalls<'a> {
+    pub(crate) const fn new(
+        plugins: &'a mut PluginChain,
+        def: &'a ClassDef,
+        table: &'a NodeTable,
+        now: Instant,
+    ) -> Self {
+        Self { plugins, def, table, now }
     }
 
-    /// A plugin's name.
-    pub(crate) fn plugin_name(&self, plugin: usize) -> &str {
-        self.plugins.get(plugin).map_or("", |p| p.descriptor.name.as_str())
-    }
-
-    /// A plugin's score weight.
-    pub(crate) fn weight(&self, plugin: usize) -> i64 {
-        self.plugins.get(plugin).map_or(0, |p| p.enabled.weight)
-    }
-
-    /// Returns the filters of an evaluated class that read placed pods and declare the event `pod/add`.
-    pub(crate) fn filters_waiting_for_pods(&self, class: u32) -> Vec<PodDependency> {
-        let answers = self.classes.get(&class).map_or(&[][..], |class| &class.answers);
-        let filters = self.plugins.iter().zip(answers).filter(|(_, answers)| answers.filters);
-        filters
-            .map(|(plugin, _)| &plugin.descriptor)
-            .filter(|it| !it.placed_pod_fields.is_empty() && it.events.intersects(EventSet::POD_ADD))
-            .map(|it| it.pod_dependency)
-            .collect()
-    }
-
-    /// A plugin's declared events.
-    pub(crate) fn plugin_events(&self, plugin: usize) -> EventSet {
-        self.plugins.get(plugin).map_or(EventSet::ALL, |p| p.descriptor.events)
-    }
-
-    /// Returns the plugin's instance number. A new instance has lost its reservations.
-    pub(crate) fn instance(&self, plugin: usize) -> u64 {
-        self.plugins.get(plugin).map_or(0, |p| p.generation + u64::from(p.needs_reset))
-    }
-
-    /// Changes when an instance of any plugin does.
-    pub(crate) fn instances(&self) -> u64 {
-        (0..self.plugins.len()).map(|plugin| self.instance(plugin)).sum()
-    }
-
-    /// Returns the plugins that take part in Reserve to PostBind for pods of an evaluated class.
-    pub(crate) fn placing(&self, class: u32) -> Vec<usize> {
-        let takes_part = |at: &usize| !self.skips_placing(class, *at) && !self.is_absent_from(class, *at);
-        self.with_hook(PLACING).filter(takes_part).collect()
-    }
-
-    /// Returns a plugin's projection of the definition's pod, which is computed once.
-    pub(crate) fn fields_of(&self, plugin: usize, def: &ClassDef) -> Arc<[u8]> {
-        let mut fields = def.known.fields.lock();
-        if fields.len() < self.plugins.len() {
-            fields.resize(self.plugins.len(), None);
-        }
-        let Some(cell) = fields.get_mut(plugin) else { return Arc::default() };
-        cell.get_or_insert_with(|| self.fields(plugin, &def.pod)).clone()
-    }
-
-    /// As [`Profile::ask`], about a pod of the class `def`. A plugin in a back-off counts as failing, not as refusing.
+    /// As [`PluginChain::ask`], about the pod. A plugin in a back-off counts as failing, not as refusing.
     pub(crate) fn call<R>(
         &mut self,
         plugin: usize,
-        def: &ClassDef,
-        table: &NodeTable,
         mirror: bool,
-        now: Instant,
         ask: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<R, PluginError>,
     ) -> Result<R, CallError> {
-        let Some(loaded) = self.plugins.get_mut(plugin) else {
+        let Self { def, table, now, .. } = *self;
+        let Some(loaded) = self.plugins.loaded.get_mut(plugin) else {
             return Err(CallError::Failed("the plugin no longer exists".to_owned()));
         };
         let answer =
@@ -153,14 +87,9 @@ impl Profile {
     ///
     /// # Errors
     /// [`Failed`] if a required plugin failed.
-    pub(crate) fn gate(
-        &mut self,
-        def: &ClassDef,
-        again: bool,
-        table: &NodeTable,
-        now: Instant,
-    ) -> Result<Option<Arc<Blocked>>, Failed> {
-        if self.with_hook(Hooks::PRE_ENQUEUE).next().is_none() {
+    pub(crate) fn gate(&mut self, again: bool) -> Result<Option<Arc<Blocked>>, Failed> {
+        let Self { def, table, now, .. } = *self;
+        if self.plugins.with_hook(Hooks::PRE_ENQUEUE).next().is_none() {
             return Ok(None);
         }
         if !again && let Some(known) = &*def.known.gate.lock() {
@@ -169,21 +98,21 @@ impl Profile {
         *def.known.gate.lock() = None;
         let mut blocked = None;
         let mut left_out = BTreeMap::new();
-        for plugin in self.with_hook(Hooks::PRE_ENQUEUE).collect::<Vec<_>>() {
-            let pod = self.fields_of(plugin, def);
-            match self.call(plugin, def, table, false, now, |p| p.pre_enqueue(&pod)) {
+        for plugin in self.plugins.with_hook(Hooks::PRE_ENQUEUE).collect::<Vec<_>>() {
+            let pod = def.fields_for(self.plugins, plugin);
+            match self.call(plugin, false, |p| p.pre_enqueue(&pod)) {
                 Ok(None) => {}
                 Ok(Some(message)) => {
-                    let events = self.plugin_events(plugin);
+                    let events = self.plugins.events(plugin);
                     blocked = Some(Arc::new(Blocked { message: message.into(), events }));
                     break;
                 }
-                Err(error) if self.may_leave_out(plugin, def) => {
+                Err(error) if self.plugins.loaded[plugin].may_be_left_out(&def.pod) => {
                     left_out.insert(plugin, error.message().to_owned());
                 }
                 Err(error) => {
-                    if self.plugins.get(plugin).is_some_and(|p| p.enabled.required) {
-                        let plugin = self.plugin_name(plugin).to_owned();
+                    if self.plugins.loaded.get(plugin).is_some_and(|p| p.enabled.required) {
+                        let plugin = self.plugins.name(plugin).to_owned();
                         let message = format!("running PreEnqueue plugin {plugin:?}: {}", error.message());
                         return Err(Failed { plugin, message });
                     }
@@ -192,7 +121,7 @@ impl Profile {
         }
         if blocked.is_some() {
             // The plugin may only be missing an isolated object. The error explains that, and the pod is retried.
-            must_repeat(&mut self.plugins, &def.pod, table, now)?;
+            must_repeat(&mut self.plugins.loaded, &def.pod, table, now)?;
         }
 
         // A plugin that was left out is asked again about the next pod.
@@ -202,63 +131,32 @@ impl Profile {
     }
 
     /// Returns the queue sort key of the definition, from the plugin or otherwise by priority.
-    pub(crate) fn sort_key(
-        &mut self,
-        def: &ClassDef,
-        priority: i32,
-        table: &NodeTable,
-        now: Instant,
-    ) -> SortKey {
+    pub(crate) fn sort_key(&mut self, priority: i32) -> SortKey {
+        let def = self.def;
         let by_priority = || SortKey::from([-i64::from(priority)]);
-        let Some(plugin) = self.with_hook(Hooks::QUEUE_SORT).next() else { return by_priority() };
+        let Some(plugin) = self.plugins.with_hook(Hooks::QUEUE_SORT).next() else { return by_priority() };
         if let Some(known) = &*def.known.sort.lock() {
             return known.clone();
         }
-        let pod = self.fields_of(plugin, def);
-        match self.call(plugin, def, table, false, now, |p| p.sort_key(&pod)) {
+        let pod = def.fields_for(self.plugins, plugin);
+        match self.call(plugin, false, |p| p.sort_key(&pod)) {
             Ok(key) => def.known.sort.lock().insert(key.into()).clone(),
             Err(_) => by_priority(),
         }
     }
 
-    /// Whether a pod of the definition would fit on any node now.
-    ///
-    /// # Errors
-    /// [`Failed`] if a required filter plugin failed.
-    pub(crate) fn fits_now(
+    /// Asks every plugin with the `rebalance` hook about a pod. Returns the first objection.
+    pub(crate) fn agrees(
         &mut self,
-        def: &ClassDef,
-        table: &NodeTable,
-        now: Instant,
-    ) -> Result<Fits, Failed> {
-        if def.known.is_slow.load(Ordering::Relaxed) {
-            return Ok(Fits::Unknown);
+        mirror: bool,
+        question: impl Fn(&mut dyn SchedulerPlugin, &[u8]) -> Result<Result<(), String>, PluginError>,
+    ) -> Result<(), CallError> {
+        let def = self.def;
+        for at in self.plugins.with_hook(Hooks::REBALANCE).collect::<Vec<_>>() {
+            let pod = def.fields_for(self.plugins, at);
+            let answer = self.call(at, mirror, |plugin| question(plugin, &pod))?;
+            answer.map_err(CallError::Refused)?;
         }
-        let Some(id) = self.by_key.get(&def.key).copied() else { return Ok(Fits::Unknown) };
-        self.evaluate(id, table, now)?;
-        let Some(class) = self.classes.get(&id) else { return Ok(Fits::Unknown) };
-        if class.feasible().iter().any(|word| *word != 0) {
-            return Ok(Fits::Somewhere);
-        }
-        let events = |plugin: usize| self.plugin_events(plugin);
-        if let Some((plugin, _)) = class.rejection() {
-            return Ok(Fits::Rejected(events(plugin).or(EventSet::PROFILE)));
-        }
-
-        let of_all = class.rejecting(table.live()).map(events).fold(EventSet::NODE_ADD, EventSet::or);
-        Ok(Fits::Nowhere(of_all.or(EventSet::PROFILE)))
+        Ok(())
     }
-}
-
-/// Whether pods fit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fits {
-    /// The class is not open or is slow, so finding out is left to a scheduling attempt.
-    Unknown,
-    /// On some node.
-    Somewhere,
-    /// On none; these events may change that.
-    Nowhere(EventSet),
-    /// The same, because a PreFilter rejects the pods whatever the node.
-    Rejected(EventSet),
 }

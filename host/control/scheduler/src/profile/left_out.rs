@@ -4,15 +4,23 @@
 //! plugin's check, such as whether a node has room. It is never left out, like the plugin that it replaces.
 
 use super::loaded::Loaded;
-use super::{ClassDef, Profile};
+use super::{ClassDef, PluginChain};
 use crate::class::put_bit;
 use crate::config::DEFAULT_PLUGINS;
 use crate::framework::Hooks;
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 /// The namespace of the cluster's own pods, in which only its operators create any.
 pub(crate) const SYSTEM_NAMESPACE: &str = "kube-system";
+
+/// Returns the namespace of a pod's projection, which is empty if no plugin needs it.
+pub(super) fn namespace_of(pod: &Value) -> &str {
+    pod["metadata"]["namespace"].as_str().unwrap_or_default()
+}
+
+pub(super) fn is_system_pod(pod: &Value) -> bool {
+    namespace_of(pod) == SYSTEM_NAMESPACE
+}
 
 impl Loaded {
     /// Whether there are pods for which the plugin may be left out.
@@ -21,8 +29,9 @@ impl Loaded {
         is_custom && DEFAULT_PLUGINS.iter().all(|(name, _)| *name != self.descriptor.name)
     }
 
-    pub(super) fn may_be_left_out(&self, pod: &Value) -> bool {
-        !self.enabled.user.is_empty() && pod["metadata"]["namespace"] == SYSTEM_NAMESPACE && self.is_add_on()
+    /// Whether a pod goes on without the plugin if it fails.
+    pub(crate) fn may_be_left_out(&self, pod: &Value) -> bool {
+        !self.enabled.user.is_empty() && is_system_pod(pod) && self.is_add_on()
     }
 
     /// Whether a pod waits while the plugin's filter or gate fails.
@@ -40,36 +49,13 @@ impl Loaded {
     }
 }
 
-impl Profile {
-    /// Whether such pods go on without the plugin if it fails.
-    pub(crate) fn may_leave_out(&self, plugin: usize, def: &ClassDef) -> bool {
-        self.plugins.get(plugin).is_some_and(|loaded| loaded.may_be_left_out(&def.pod))
-    }
-
-    /// Returns the plugins that were left out for an evaluated class, each with its failure.
-    pub(crate) fn left_out(&self, class: u32, def: &ClassDef) -> BTreeMap<usize, String> {
-        if def.pod["metadata"]["namespace"] != SYSTEM_NAMESPACE {
-            return BTreeMap::new();
-        }
-
-        let mut failures = def.known.left_out_gates.lock().clone();
-        let answers = self.classes.get(&class).into_iter().flat_map(|class| &class.answers);
-        failures.extend(answers.enumerate().filter_map(|(at, it)| Some((at, it.left_out.clone()?))));
-        failures
-    }
-
-    /// Whether the plugin has not evaluated a class, because it was left out.
-    pub(super) fn is_absent_from(&self, class: u32, plugin: usize) -> bool {
-        let answers = self.classes.get(&class).and_then(|class| class.answers.get(plugin));
-        answers.is_some_and(|answers| answers.generation == 0 && answers.left_out.is_some())
-    }
-
+impl ClassDef {
     /// Returns the plugin that preempts for such pods: the first with that hook that is not left out.
-    pub(crate) fn post_filter(&self, def: &ClassDef) -> Option<usize> {
+    pub(crate) fn post_filter(&self, plugins: &PluginChain) -> Option<usize> {
         let is_failing = |loaded: &Loaded| {
-            loaded.enabled.plugin.is_placeholder() || loaded.is_resting() || loaded.quarantine.has(&def.key)
+            loaded.enabled.plugin.is_placeholder() || loaded.is_resting() || loaded.quarantine.has(&self.key)
         };
-        let is_left_out = |loaded: &Loaded| loaded.may_be_left_out(&def.pod) && is_failing(loaded);
-        self.with_hook(Hooks::POST_FILTER).find(|at| !is_left_out(&self.plugins[*at]))
+        let is_left_out = |loaded: &Loaded| loaded.may_be_left_out(&self.pod) && is_failing(loaded);
+        plugins.with_hook(Hooks::POST_FILTER).find(|at| !is_left_out(&plugins.loaded[*at]))
     }
 }

@@ -45,10 +45,10 @@ impl Skipped {
 }
 
 pub(crate) struct Loaded {
-    pub(super) enabled: Enabled,
+    pub(crate) enabled: Enabled,
     pub(super) descriptor: Descriptor,
     /// The hooks that it implements and that are enabled.
-    pub(super) hooks: Hooks,
+    pub(crate) hooks: Hooks,
     pub(super) projection: Projection,
     pub(super) state: MirrorState,
     /// Which instance this is; classes compare it.
@@ -98,6 +98,15 @@ impl Loaded {
             is_recovered: false,
             search_pauses: HashMap::new(),
         }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.descriptor.name
+    }
+
+    /// A number that grows when the plugin loses its state.
+    pub(crate) fn instance(&self) -> u64 {
+        self.generation + u64::from(self.needs_reset)
     }
 
     pub(super) fn columns(&self) -> ColumnSet {

@@ -1,17 +1,17 @@
 //! Runs filters on nodes with hypothetical pods added or removed.
 
-use super::{Failed, Profile};
-use crate::class::bit;
+use super::{Failed, Loaded};
+use crate::class::{Class, bit};
 use crate::framework::Hooks;
 use crate::table::{NodeTable, PodChange, Slot};
 use std::time::Instant;
 
 /// A row and the pods that are hypothetically added to or removed from it.
-pub(crate) type Row<'a> = (Slot, Vec<PodChange<'a>>);
+pub type Row<'a> = (Slot, Vec<PodChange<'a>>);
 
 /// The filter result for a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FilterResult {
+pub enum FilterResult {
     /// The row passes all filters.
     Fits,
     /// The plugin at this position rejects it; those before it do not.
@@ -20,103 +20,79 @@ pub(crate) enum FilterResult {
     Out,
 }
 
-impl Profile {
-    /// Returns which rows would pass all filters for the class after their pod changes. Rows are independent, and a
-    /// slot may appear several times. For a plugin without the overlay hook, the result for the unchanged row is used.
-    ///
-    /// The class is updated first.
-    ///
-    /// # Errors
-    /// [`Failed`] if a required filter plugin failed.
-    pub fn overlay(
-        &mut self,
-        id: u32,
-        table: &NodeTable,
-        rows: &[(Slot, Vec<PodChange<'_>>)],
-        now: Instant,
-    ) -> Result<Vec<bool>, Failed> {
-        let judged = self.judge(id, table, rows, now)?;
-        Ok(judged.into_iter().map(|judged| judged == FilterResult::Fits).collect())
+/// Filters the rows for a class that was just evaluated. For a plugin without the overlay hook, the result for the
+/// unchanged row is used.
+pub(super) fn filter_changed_rows(
+    plugins: &mut [Loaded],
+    class: &Class,
+    table: &NodeTable,
+    rows: &[Row<'_>],
+    now: Instant,
+) -> Result<Vec<FilterResult>, Failed> {
+    let mut judged = vec![FilterResult::Out; rows.len()];
+    if class.rejection().is_some() {
+        return Ok(judged);
     }
-
-    /// Like [`Profile::overlay`], but also returns the rejecting plugin.
-    ///
-    /// # Errors
-    /// [`Failed`] if a required filter plugin failed.
-    pub(crate) fn judge(
-        &mut self,
-        id: u32,
-        table: &NodeTable,
-        rows: &[Row<'_>],
-        now: Instant,
-    ) -> Result<Vec<FilterResult>, Failed> {
-        let mut judged = vec![FilterResult::Out; rows.len()];
-        self.evaluate(id, table, now)?;
-        let Some(class) = self.classes.get_mut(&id) else { return Ok(judged) };
-        if class.rejection().is_some() {
-            return Ok(judged);
+    let mut left: Vec<usize> = Vec::with_capacity(rows.len());
+    for (at, ((slot, _), judged)) in rows.iter().zip(&mut judged).enumerate() {
+        if table.is_live(*slot) {
+            *judged = FilterResult::Fits;
+            left.push(at);
         }
-        let mut left: Vec<usize> = Vec::with_capacity(rows.len());
-        for (at, ((slot, _), judged)) in rows.iter().zip(&mut judged).enumerate() {
-            if table.is_live(*slot) {
-                *judged = FilterResult::Fits;
-                left.push(at);
-            }
+    }
+    for (position, (loaded, answers)) in plugins.iter_mut().zip(&class.answers).enumerate() {
+        let has_overlay = loaded.hooks.has(Hooks::OVERLAY);
+        if !(answers.filters || has_overlay && answers.prepared.until_stale) || left.is_empty() {
+            continue;
         }
-        for (position, (loaded, answers)) in self.plugins.iter_mut().zip(&class.answers).enumerate() {
-            let has_overlay = loaded.hooks.has(Hooks::OVERLAY);
-            if !(answers.filters || has_overlay && answers.prepared.until_stale) || left.is_empty() {
-                continue;
-            }
-            let passes: Vec<bool> = if has_overlay {
-                let of_left: Vec<(Slot, &[PodChange<'_>])> = left
-                    .iter()
-                    .filter_map(|at| rows.get(*at))
-                    .map(|(slot, pods)| (*slot, pods.as_slice()))
-                    .collect();
-                let words = left.len().div_ceil(64);
-                let mask = loaded.sync_mirror(table, now).and_then(|()| {
-                    let delta = table.overlay(loaded.descriptor.columns, &mut loaded.state, &of_left);
-                    let plugin = &mut loaded.enabled.plugin;
-                    match plugin.overlay(answers.number, &delta) {
-                        Ok(mask) if mask.len() != words => {
-                            let message =
-                                format!("a mask of {} words for {} overlay rows", mask.len(), left.len());
-                            Err(plugin.reject_output(message))
-                        }
-                        other => other,
+        let passes: Vec<bool> = if has_overlay {
+            let of_left: Vec<(Slot, &[PodChange<'_>])> = left
+                .iter()
+                .filter_map(|at| rows.get(*at))
+                .map(|(slot, pods)| (*slot, pods.as_slice()))
+                .collect();
+            let words = left.len().div_ceil(64);
+            let mask = loaded.sync_mirror(table, now).and_then(|()| {
+                let delta = table.overlay(loaded.descriptor.columns, &mut loaded.state, &of_left);
+                let plugin = &mut loaded.enabled.plugin;
+                match plugin.overlay(answers.number, &delta) {
+                    Ok(mask) if mask.len() != words => {
+                        let message =
+                            format!("a mask of {} words for {} overlay rows", mask.len(), left.len());
+                        Err(plugin.reject_output(message))
                     }
-                });
-                match mask {
-                    Ok(mut mask) => {
-                        if answers.may_be_left_out {
-                            loaded.accept_failed_rows(&mut mask);
-                        }
-                        (0..left.len()).map(|at| bit(&mask, at)).collect()
-                    }
-                    Err(error) => {
-                        loaded.fail_on(&class.key, &error, table, now);
-                        if loaded.is_required_for(&class.pod) {
-                            let plugin = loaded.descriptor.name.clone();
-                            let message = format!("running {plugin:?} filter plugin: {error}");
-                            return Err(Failed { plugin, message });
-                        }
-                        continue;
-                    }
+                    other => other,
                 }
-            } else {
-                let slots = left.iter().filter_map(|at| rows.get(*at));
-                slots.map(|(slot, _)| bit(&answers.mask, *slot as usize)).collect()
-            };
-            let mut passes = passes.into_iter();
-            left.retain(|at| {
-                let passes = passes.next().unwrap_or(false);
-                if !passes && let Some(judged) = judged.get_mut(*at) {
-                    *judged = FilterResult::Rejected(position);
-                }
-                passes
             });
-        }
-        Ok(judged)
+            match mask {
+                Ok(mut mask) => {
+                    if answers.may_be_left_out {
+                        loaded.accept_failed_rows(&mut mask);
+                    }
+                    (0..left.len()).map(|at| bit(&mask, at)).collect()
+                }
+                Err(error) => {
+                    loaded.fail_on(&class.key, &error, table, now);
+                    if loaded.is_required_for(&class.pod) {
+                        let plugin = loaded.descriptor.name.clone();
+                        let message = format!("running {plugin:?} filter plugin: {error}");
+                        return Err(Failed { plugin, message });
+                    }
+                    continue;
+                }
+            }
+        } else {
+            let slots = left.iter().filter_map(|at| rows.get(*at));
+            slots.map(|(slot, _)| bit(&answers.mask, *slot as usize)).collect()
+        };
+        let mut passes = passes.into_iter();
+        left.retain(|at| {
+            let passes = passes.next().unwrap_or(false);
+            if !passes && let Some(judged) = judged.get_mut(*at) {
+                *judged = FilterResult::Rejected(position);
+            }
+            passes
+        });
     }
+    Ok(judged)
 }

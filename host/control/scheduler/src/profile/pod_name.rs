@@ -2,7 +2,8 @@
 //!
 //! The name gives each pod its own class, so no plugin gets it unless it declares or reads it.
 
-use super::{Failed, Loaded, Profile};
+use super::{Definitions, Failed, Loaded};
+use crate::class::Class;
 use crate::projection::Projection;
 
 /// The pod field that a plugin gets on demand.
@@ -17,51 +18,34 @@ impl Loaded {
     }
 }
 
-impl Profile {
-    /// Must be called after a class was evaluated. Returns whether it must be evaluated again, with the name.
-    ///
-    /// # Errors
-    /// [`Failed`] if the pod must first be defined again; see [`Self::take_outdated_definitions`].
-    pub(super) fn provide_name(&mut self, id: u32) -> Result<bool, Failed> {
-        let mut reader = None;
-        for (at, loaded) in self.plugins.iter_mut().enumerate().filter(|(_, loaded)| loaded.judges()) {
-            if !loaded.enabled.plugin.take_name_request() {
-                continue;
-            }
-            loaded.add_pod_name();
+/// Must be called after a class was evaluated. Returns whether it must be evaluated again, with the name.
+///
+/// # Errors
+/// [`Failed`] if the pod must first be defined again; see [`Definitions::is_outdated`].
+pub(super) fn provide_name(
+    plugins: &mut [Loaded],
+    definitions: &mut Definitions,
+    mut class: Option<&mut Class>,
+) -> Result<bool, Failed> {
+    let mut reader = None;
+    for (at, loaded) in plugins.iter_mut().enumerate().filter(|(_, loaded)| loaded.judges()) {
+        if !loaded.enabled.plugin.take_name_request() {
+            continue;
+        }
+        loaded.add_pod_name();
 
-            if let Some(class) = self.classes.get_mut(&id) {
-                loaded.release(&class.answers[at]);
-                class.answers[at].clear();
-                class.invalidate_totals();
-            }
-            reader = Some(loaded.descriptor.name.clone());
+        if let Some(class) = &mut class {
+            loaded.release(&class.answers[at]);
+            class.answers[at].clear();
+            class.invalidate_totals();
         }
-        let Some(plugin) = reader else { return Ok(false) };
-
-        if !self.projection.touches(POD_NAME) {
-            self.projection = super::projection_of(&self.plugins);
-            self.has_outdated_definitions = true;
-        }
-        if !self.has_outdated_definitions {
-            return Ok(true);
-        }
-        Err(Failed { message: format!("plugin {plugin:?} needs the pod's name; trying again"), plugin })
+        reader = Some(loaded.descriptor.name.clone());
     }
+    let Some(plugin) = reader else { return Ok(false) };
 
-    /// Whether the last evaluation may have failed only because the class lacks a field.
-    pub(crate) const fn has_outdated_definitions(&self) -> bool {
-        self.has_outdated_definitions
+    definitions.add_pod_name(plugins);
+    if !definitions.is_outdated() {
+        return Ok(true);
     }
-
-    /// Returns whether a plugin has begun to read another field. If so, all classes are closed, and the caller must
-    /// [define](Self::define) its pods again.
-    pub fn take_outdated_definitions(&mut self) -> bool {
-        let is_outdated = std::mem::take(&mut self.has_outdated_definitions);
-        if is_outdated {
-            self.close_classes();
-            self.definitions.clear();
-        }
-        is_outdated
-    }
+    Err(Failed { message: format!("plugin {plugin:?} needs the pod's name; trying again"), plugin })
 }

@@ -3,13 +3,13 @@
 //! A failure on a pending pod is charged to the plugin only if it fails a *probe* too: a dry run with each of the table's
 //! reference pods.
 
+use super::left_out::namespace_of;
 use super::loaded::Loaded;
 use super::search::{Outcome, Search, Slowness, Symptom};
-use super::{ClassDef, Failed, Profile};
+use super::{ClassDef, Failed};
 use crate::framework::{Hooks, PluginError};
 use crate::isolation::{Input, Notice, Owner};
 use crate::table::NodeTable;
-use orlop_apimachinery::json::text;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -88,7 +88,7 @@ impl Loaded {
         table: &NodeTable,
         now: Instant,
     ) -> bool {
-        let namespace = text(&pod["metadata"]["namespace"]);
+        let namespace = namespace_of(pod);
         self.search_pauses.retain(|_, until| now < *until);
         if self.search_pauses.contains_key(namespace) {
             return false;
@@ -108,6 +108,44 @@ impl Loaded {
             self.search_pauses.insert(namespace.to_owned(), now + SEARCH_PAUSE);
         }
         outcome == Outcome::Isolated
+    }
+
+    /// Returns whether the plugin has made a slow call since this was last asked.
+    pub(crate) fn take_is_slow(&mut self) -> bool {
+        self.enabled.plugin.take_longest_call() > SLOW_CALL
+    }
+
+    /// Isolates the inputs of other namespaces that make the plugin slow for a class of this one. Without a class, it
+    /// isolates the namespace's own inputs that are slow to deliver. Returns whether there are any.
+    pub(crate) fn isolate_slow_inputs(
+        &mut self,
+        namespace: &str,
+        class: Option<&ClassDef>,
+        table: &NodeTable,
+        now: Instant,
+    ) -> bool {
+        if self.is_resting() {
+            return false;
+        }
+
+        let (symptom, pod) = match class {
+            Some(class) if class.key.len() > MAX_SEARCHED_BYTES => return false,
+            Some(class) => (Symptom::OnePod, Some(&*class.pod)),
+            None => {
+                let is_foreign = |pod: &&Value| namespace_of(pod) != namespace;
+                (Symptom::Sync, table.reference_pods().iter().find(is_foreign))
+            }
+        };
+
+        let slowness = Some(Slowness { namespace, limit: SLOW_CALL });
+        let search =
+            Search { loaded: self, table, symptom, pod, error: &PluginError::Deadline, slowness, now };
+        search.run() == Outcome::Isolated
+    }
+
+    /// Returns the isolations since the last call.
+    pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
+        self.state.isolation.take_notices()
     }
 
     /// Returns the inputs of some owners, in no order. The watched objects are those of the last update.
@@ -169,49 +207,4 @@ pub(super) fn must_repeat(
         }
     }
     Ok(must_repeat)
-}
-
-impl Profile {
-    /// Returns the positions of the plugins that have made a slow call since this was last asked.
-    pub(crate) fn take_slow_plugins(&mut self) -> Vec<usize> {
-        let is_slow = |loaded: &mut Loaded| loaded.enabled.plugin.take_longest_call() > SLOW_CALL;
-        self.plugins.iter_mut().enumerate().filter_map(|(at, loaded)| is_slow(loaded).then_some(at)).collect()
-    }
-
-    /// Isolates the inputs of other namespaces that make a plugin slow for a class of this one. Without a class, it
-    /// isolates the namespace's own inputs that are slow to deliver. Returns whether there are any.
-    pub(crate) fn isolate_slow_inputs(
-        &mut self,
-        plugin: usize,
-        namespace: &str,
-        class: Option<&ClassDef>,
-        table: &NodeTable,
-        now: Instant,
-    ) -> bool {
-        let Some(loaded) = self.plugins.get_mut(plugin).filter(|loaded| !loaded.is_resting()) else {
-            return false;
-        };
-        let (symptom, pod) = match class {
-            Some(class) if class.key.len() > MAX_SEARCHED_BYTES => return false,
-            Some(class) => (Symptom::OnePod, Some(&*class.pod)),
-            None => {
-                let is_foreign = |pod: &&Value| pod["metadata"]["namespace"] != namespace;
-                (Symptom::Sync, table.reference_pods().iter().find(is_foreign))
-            }
-        };
-
-        let slowness = Some(Slowness { namespace, limit: SLOW_CALL });
-        let search = Search { loaded, table, symptom, pod, error: &PluginError::Deadline, slowness, now };
-        search.run() == Outcome::Isolated
-    }
-
-    /// Returns the isolations since the last call, with the names of their plugins.
-    pub(crate) fn take_notices(&mut self) -> Vec<(String, Notice)> {
-        let mut all = Vec::new();
-        for loaded in &mut self.plugins {
-            let notices = loaded.state.isolation.take_notices();
-            all.extend(notices.into_iter().map(|notice| (loaded.descriptor.name.clone(), notice)));
-        }
-        all
-    }
 }

@@ -5,8 +5,8 @@
 
 use super::loaded::Loaded;
 use super::stale_rows::union;
-use super::{ClassDef, Profile};
-use crate::class::{Answers, bit, put_bit};
+use super::{ClassDef, PluginChain, PodCalls};
+use crate::class::{Answers, Class, bit, put_bit};
 use crate::framework::{EventSet, Hooks, PluginError, Recalled, Rows, SchedulerPlugin};
 use crate::table::{Cursor, NodeTable, Slot};
 use std::sync::Arc;
@@ -27,6 +27,35 @@ pub(crate) enum Prospect {
     Preemption,
     /// They may fit.
     Node,
+}
+
+/// Whether pods fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fits {
+    /// The class is not open or is slow, so finding out is left to a scheduling attempt.
+    Unknown,
+    /// On some node.
+    Somewhere,
+    /// On none; these events may change that.
+    Nowhere(EventSet),
+    /// The same, because a PreFilter rejects the pods whatever the node.
+    Rejected(EventSet),
+}
+
+impl Fits {
+    /// Reads a class that was just evaluated.
+    pub(super) fn of(plugins: &PluginChain, class: &Class, table: &NodeTable) -> Self {
+        if class.feasible().iter().any(|word| *word != 0) {
+            return Self::Somewhere;
+        }
+        let events = |plugin: usize| plugins.events(plugin);
+        if let Some((plugin, _)) = class.rejection() {
+            return Self::Rejected(events(plugin).or(EventSet::PROFILE));
+        }
+
+        let of_all = class.rejecting(table.live()).map(events).fold(EventSet::NODE_ADD, EventSet::or);
+        Self::Nowhere(of_all.or(EventSet::PROFILE))
+    }
 }
 
 /// How much of the cluster's state a plugin had received.
@@ -113,6 +142,95 @@ pub(crate) struct Rejections {
 }
 
 impl Rejections {
+    /// Returns the rejections of a class as of its last evaluation, or `None` if it is rejected as a whole.
+    pub(crate) fn of(plugins: &PluginChain, class: &Class, table: &NodeTable) -> Option<Self> {
+        if class.cursor.is_unset() {
+            return None;
+        }
+
+        let plugins = plugins.loaded.iter().zip(&class.answers).enumerate();
+        let filters = plugins.filter_map(|(at, (loaded, answers))| {
+            Rejection::of(at, loaded, answers, class.cursor, table.live())
+        });
+        let is_complete = class.feasible().iter().all(|word| *word == 0);
+        Some(Self { filters: filters.collect(), is_complete })
+    }
+
+    /// Whether preemption may succeed after these events have turned these rejections into `after`.
+    pub(crate) fn may_help_preemption(
+        &self,
+        plugins: &PluginChain,
+        after: &Self,
+        noted: EventSet,
+        table: &NodeTable,
+    ) -> bool {
+        let has_candidate = |rows: &dyn Fn(usize) -> u64| {
+            table.live().iter().enumerate().any(|(at, live)| live & rows(at) & !after.blocked(at) != 0)
+        };
+
+        self.filters.iter().any(|filter| {
+            if filter.has_overlay {
+                // Only a search finds its results without the victims.
+                let is_affected =
+                    plugins.loaded.get(filter.plugin).is_some_and(|it| filter.is_affected(noted, it));
+                is_affected && has_candidate(&|_| u64::MAX)
+            } else {
+                has_candidate(&|at| filter.rows.get(at).copied().unwrap_or(0))
+            }
+        })
+    }
+
+    /// Updates the rejections of a class without opening it. Returns `None` if that is not possible, for example because
+    /// the events concern a plugin whose results are not cached.
+    pub(crate) fn recheck(&mut self, calls: &mut PodCalls<'_>, noted: EventSet) -> Option<Prospect> {
+        if !self.is_complete {
+            return None;
+        }
+
+        let mut affected = Vec::new();
+        for (at, filter) in self.filters.iter().enumerate() {
+            let loaded = calls.plugins.loaded.get_mut(filter.plugin)?;
+            if noted.intersects(EventSet::OBJECTS) && !loaded.descriptor.watches.is_empty() {
+                loaded.sync_objects(calls.table, calls.now).ok()?;
+            }
+            if filter.is_affected(noted, loaded) {
+                loaded.enabled.plugin.result_cache()?;
+                affected.push(at);
+            }
+        }
+
+        // If a result is not available, a scheduling attempt gets it or reports the failure.
+        let prospects = affected.into_iter().map(|at| self.recheck_filter(calls, at));
+        Some(prospects.map(|it| it.unwrap_or(Prospect::Node)).fold(Prospect::Unchanged, Prospect::max))
+    }
+
+    fn recheck_filter(&mut self, calls: &mut PodCalls<'_>, at: usize) -> Option<Prospect> {
+        let PodCalls { def, table, now, .. } = *calls;
+        let filter = self.filters.get_mut(at)?;
+        let pod = def.fields_for(calls.plugins, filter.plugin);
+        let loaded = calls.plugins.loaded.get_mut(filter.plugin)?;
+        loaded.quarantine.check(&def.key, now).ok()?;
+        loaded.sync_objects(table, now).and_then(|_| loaded.sync_mirror(table, now)).ok()?;
+
+        let rows = filter.take_changed_rows(loaded, table);
+        if rows.is_empty() {
+            return Some(Prospect::Unchanged);
+        }
+        let recalled = loaded.filter_waiting(def, &pod, &rows, table, now)?;
+
+        let mut changed = Vec::new();
+        for (at, slot) in rows.into_iter().enumerate() {
+            let is_accepted = bit(&recalled.mask, at) && bit(&filter.rows, slot as usize);
+            if is_accepted {
+                put_bit(&mut filter.rows, slot as usize, false);
+            }
+            if is_accepted || filter.has_overlay && recalled.reads_placed_pods {
+                changed.push(slot);
+            }
+        }
+        Some(changed.into_iter().map(|slot| self.prospect(slot)).fold(Prospect::Unchanged, Prospect::max))
+    }
+
     /// Returns the events of all its filters.
     pub(crate) fn events(&self) -> EventSet {
         self.filters.iter().map(|filter| filter.events).fold(EventSet::NONE, EventSet::or)
@@ -134,116 +252,6 @@ impl Rejections {
         } else {
             Prospect::Node
         }
-    }
-}
-
-impl Profile {
-    /// Returns the rejections of a class as of its last evaluation, or `None` if it is closed or rejected as a whole.
-    pub(crate) fn rejections(&self, def: &ClassDef, table: &NodeTable) -> Option<Rejections> {
-        let class = self.classes.get(self.by_key.get(&def.key)?)?;
-        if class.cursor.is_unset() {
-            return None;
-        }
-
-        let plugins = self.plugins.iter().zip(&class.answers).enumerate();
-        let filters = plugins.filter_map(|(at, (loaded, answers))| {
-            Rejection::of(at, loaded, answers, class.cursor, table.live())
-        });
-        let is_complete = class.feasible().iter().all(|word| *word == 0);
-        Some(Rejections { filters: filters.collect(), is_complete })
-    }
-
-    /// Whether preemption may succeed after these events have turned one set of rejections into another.
-    pub(crate) fn may_help_preemption(
-        &self,
-        before: &Rejections,
-        after: &Rejections,
-        noted: EventSet,
-        table: &NodeTable,
-    ) -> bool {
-        let has_candidate = |rows: &dyn Fn(usize) -> u64| {
-            table.live().iter().enumerate().any(|(at, live)| live & rows(at) & !after.blocked(at) != 0)
-        };
-
-        before.filters.iter().any(|filter| {
-            if filter.has_overlay {
-                // Only a search finds its results without the victims.
-                let is_affected =
-                    self.plugins.get(filter.plugin).is_some_and(|it| filter.is_affected(noted, it));
-                is_affected && has_candidate(&|_| u64::MAX)
-            } else {
-                has_candidate(&|at| filter.rows.get(at).copied().unwrap_or(0))
-            }
-        })
-    }
-
-    /// Updates the rejections of a class without opening it. Returns `None` if that is not possible, for example because
-    /// the events concern a plugin whose results are not cached.
-    pub(crate) fn recheck(
-        &mut self,
-        def: &ClassDef,
-        rejections: &mut Rejections,
-        noted: EventSet,
-        table: &NodeTable,
-        now: Instant,
-    ) -> Option<Prospect> {
-        if !rejections.is_complete {
-            return None;
-        }
-
-        let mut affected = Vec::new();
-        for (at, filter) in rejections.filters.iter().enumerate() {
-            let loaded = self.plugins.get_mut(filter.plugin)?;
-            if noted.intersects(EventSet::OBJECTS) && !loaded.descriptor.watches.is_empty() {
-                loaded.sync_objects(table, now).ok()?;
-            }
-            if filter.is_affected(noted, loaded) {
-                loaded.enabled.plugin.result_cache()?;
-                affected.push(at);
-            }
-        }
-
-        // If a result is not available, a scheduling attempt gets it or reports the failure.
-        let prospects = affected.into_iter().map(|at| self.recheck_filter(def, rejections, at, table, now));
-        Some(prospects.map(|it| it.unwrap_or(Prospect::Node)).fold(Prospect::Unchanged, Prospect::max))
-    }
-
-    fn recheck_filter(
-        &mut self,
-        def: &ClassDef,
-        rejections: &mut Rejections,
-        at: usize,
-        table: &NodeTable,
-        now: Instant,
-    ) -> Option<Prospect> {
-        let filter = rejections.filters.get_mut(at)?;
-        let pod = self.fields_of(filter.plugin, def);
-        let loaded = self.plugins.get_mut(filter.plugin)?;
-        loaded.quarantine.check(&def.key, now).ok()?;
-        loaded.sync_objects(table, now).and_then(|_| loaded.sync_mirror(table, now)).ok()?;
-
-        let rows = filter.take_changed_rows(loaded, table);
-        if rows.is_empty() {
-            return Some(Prospect::Unchanged);
-        }
-        let recalled = loaded.filter_waiting(def, &pod, &rows, table, now)?;
-
-        let mut changed = Vec::new();
-        for (at, slot) in rows.into_iter().enumerate() {
-            let is_accepted = bit(&recalled.mask, at) && bit(&filter.rows, slot as usize);
-            if is_accepted {
-                put_bit(&mut filter.rows, slot as usize, false);
-            }
-            if is_accepted || filter.has_overlay && recalled.reads_placed_pods {
-                changed.push(slot);
-            }
-        }
-        Some(
-            changed
-                .into_iter()
-                .map(|slot| rejections.prospect(slot))
-                .fold(Prospect::Unchanged, Prospect::max),
-        )
     }
 }
 

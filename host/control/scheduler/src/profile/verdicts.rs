@@ -1,11 +1,11 @@
 //! Extracts each plugin's results for individual nodes from an evaluated class.
 
-use super::{Failed, Profile};
+use super::chain::PluginChain;
+use super::{Explainer, Failed};
 use crate::class::{Class, MAX_NODE_SCORE, bit};
 use crate::decisions::{PluginColumn, Question, REJECTS, Verdicts};
 use crate::table::{NodeTable, Slot};
 use std::cmp::Reverse;
-use std::time::Instant;
 
 /// Up to this many nodes, a decision records all of them.
 const ALL_UP_TO: u32 = 16;
@@ -25,10 +25,14 @@ fn total(class: &Class, slot: Slot) -> Option<i64> {
     bit(class.feasible(), slot as usize).then(|| class.total(slot))
 }
 
-impl Profile {
+impl Verdicts {
     /// Returns the results for the chosen node, the runners-up and some rejected nodes. No plugin is called.
-    pub(crate) fn sample(&self, id: u32, chosen: Option<Slot>, table: &NodeTable) -> Verdicts {
-        let Some(class) = self.classes.get(&id) else { return Verdicts::default() };
+    pub(crate) fn sample(
+        plugins: &PluginChain,
+        class: &Class,
+        chosen: Option<Slot>,
+        table: &NodeTable,
+    ) -> Self {
         let mut rows: Vec<Slot> = Vec::with_capacity(ALL_UP_TO as usize);
         rows.extend(chosen);
         let mut add = |slot: Slot| {
@@ -45,21 +49,16 @@ impl Profile {
                 slots(out).take(REJECTED).for_each(&mut add);
             }
         }
-        self.verdicts(class, &rows, table)
+        Self::of_rows(plugins, class, &rows, table)
     }
 
     /// Returns the results for the nodes of a query, with the reasons for rejections.
     ///
     /// # Errors
     /// [`Failed`] if a plugin failed.
-    pub(crate) fn answer(
-        &mut self,
-        id: u32,
-        question: &Question,
-        table: &NodeTable,
-        now: Instant,
-    ) -> Result<Verdicts, Failed> {
-        let Some(class) = self.classes.get(&id) else { return Ok(Verdicts::default()) };
+    pub(crate) fn query(explainer: &mut Explainer<'_>, question: &Question) -> Result<Self, Failed> {
+        let table = explainer.table;
+        let Some(class) = explainer.class.as_deref() else { return Ok(Self::default()) };
         let is_meant =
             |slot: &Slot| table.name(*slot).is_some_and(|name| name.contains(&question.containing));
         let mut rows: Vec<Slot> = slots(table.live().iter().copied()).filter(is_meant).collect();
@@ -69,7 +68,8 @@ impl Profile {
             |slot: Slot| class.answers.iter().filter(|a| a.filters && !bit(&a.mask, slot as usize)).count();
         rows.sort_by_cached_key(|slot| (Reverse(total(class, *slot)), objections(*slot), table.name(*slot)));
         let rows: Vec<Slot> = rows.into_iter().skip(question.offset).take(question.limit).collect();
-        let mut verdicts = Verdicts { matching: Some(matching), ..self.verdicts(class, &rows, table) };
+        let mut verdicts =
+            Self { matching: Some(matching), ..Self::of_rows(explainer.plugins, class, &rows, table) };
         let pairs = rows.iter().flat_map(|slot| {
             verdicts.plugin_columns.iter().map(|plugin_column| (*slot, plugin_column.plugin))
         });
@@ -77,16 +77,15 @@ impl Profile {
         let mut rejected: Vec<((Slot, usize), usize)> = cells.map(|(place, _)| place).collect();
         rejected.sort_unstable();
         let (asked, places): (Vec<(Slot, usize)>, Vec<usize>) = rejected.into_iter().unzip();
-        for (place, reasons) in places.into_iter().zip(self.reasons_of(id, &asked, table, now)?) {
+        for (place, reasons) in places.into_iter().zip(explainer.reasons_of(&asked)?) {
             let texts: Vec<String> = reasons.into_iter().map(|reason| reason.text).collect();
             verdicts.reasons.push((place, texts.join(", ")));
         }
         Ok(verdicts)
     }
 
-    fn verdicts(&self, class: &Class, rows: &[Slot], table: &NodeTable) -> Verdicts {
-        let mut verdicts =
-            Verdicts { judges: self.judges.clone(), nodes: table.nodes(), ..Verdicts::default() };
+    fn of_rows(plugins: &PluginChain, class: &Class, rows: &[Slot], table: &NodeTable) -> Self {
+        let mut verdicts = Self { judges: plugins.judges.clone(), nodes: table.nodes(), ..Self::default() };
         if let Some((plugin, reason)) = class.rejection() {
             verdicts.refusal = Some((plugin, reason.text.clone()));
             return verdicts;

@@ -468,12 +468,12 @@ fn lookups_stay_within_the_limit_and_are_not_lost_silently() {
 
 /// Returns the feasible nodes of a pod with their scores.
 fn evaluate(profile: &mut Profile, pod: &Value, table: &NodeTable, is_sampled: bool) -> Vec<(Slot, i64)> {
-    let definition = profile.define(pod);
+    let definition = profile.definitions.define(pod);
     let id = profile.open(&definition);
     let evaluate = if is_sampled { Profile::evaluate_sample } else { Profile::evaluate };
     evaluate(profile, id, table, Instant::now()).unwrap();
 
-    let class = profile.class(id).unwrap();
+    let class = profile.classes.get(id).unwrap();
     table
         .live_slots()
         .filter(|slot| bit(class.feasible(), *slot as usize))

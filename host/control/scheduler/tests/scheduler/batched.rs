@@ -8,7 +8,7 @@ use orlop_scheduler::columns::ColumnSet;
 use orlop_scheduler::config::{DEFAULT_CONFIG, SchedulerConfig};
 use orlop_scheduler::framework::PluginFactory;
 use orlop_scheduler::pod::PodFacts;
-use orlop_scheduler::profile::{Enabled, Profile};
+use orlop_scheduler::profile::{Enabled, FilterResult, Profile};
 use orlop_scheduler::surroundings::{Surrounding, Surroundings};
 use orlop_scheduler::table::{Footprint, MirrorState, NodeFacts, NodeTable, PodChange, Slot};
 use orlop_sdk::scheduler::Mirror;
@@ -68,7 +68,7 @@ impl World {
     /// Two namespaces, one of them with a label, and a Service in the other one.
     fn new(profile: &Profile) -> Self {
         let mut table = NodeTable::new();
-        table.placed_mut().read(profile.placed_pod_fields().map(str::to_owned).collect());
+        table.placed_mut().read(profile.plugins.placed_pod_fields().map(str::to_owned).collect());
         let mut surroundings = Surroundings::default();
         surroundings.read(true, true);
         let mut state = State::default();
@@ -146,7 +146,7 @@ proptest! {
         let mut world = World::new(&profile);
         // With 63 other open classes, each class inherits the results of the one before.
         let other = |number| json!({"spec": {"nodeSelector": {"other": format!("{number}")}}});
-        let others: Vec<_> = (0..if is_crowded { 63 } else { 0 }).map(|n| profile.define(&other(n))).collect();
+        let others: Vec<_> = (0..if is_crowded { 63 } else { 0 }).map(|n| profile.definitions.define(&other(n))).collect();
         let now = Instant::now();
         for step in &steps {
             world.step(step, &pods);
@@ -155,12 +155,12 @@ proptest! {
             }
             let Step::PendingCall(class) = step else { continue };
             let pod = &pods[*class];
-            let def = profile.define(&world.facts(pod).value);
+            let def = profile.definitions.define(&world.facts(pod).value);
             others.iter().for_each(|other| _ = profile.open(other));
             let id = profile.open(&def);
             profile.evaluate(id, &world.table, now).unwrap();
             let verdict = world.state.judge(pod);
-            let class = profile.class(id).unwrap();
+            let class = profile.classes.get(id).unwrap();
             let mut totals = BTreeMap::new();
             for slot in 0..world.table.slots() {
                 if class.feasible().get(slot as usize / 64).is_some_and(|w| w >> (slot % 64) & 1 == 1) {
@@ -175,7 +175,7 @@ proptest! {
                 prop_assert_eq!(chosen.map(|name| totals[&name]), best.copied());
             }
             if totals.is_empty() {
-                let unfit = profile.explain(id, &world.table, now).unwrap();
+                let unfit = profile.explainer(id, &world.table, now).unfit().unwrap();
                 let reasons: BTreeMap<String, u32> = unfit.reasons.iter().cloned().collect();
                 prop_assert_eq!(reasons, verdict.reasons);
                 prop_assert_eq!(unfit.unresolvable, verdict.unresolvable);
@@ -191,7 +191,7 @@ proptest! {
         for step in &steps {
             world.step(step, &pods);
         }
-        let def = profile.define(&world.facts(&pods[0]).value);
+        let def = profile.definitions.define(&world.facts(&pods[0]).value);
         let id = profile.open(&def);
         profile.evaluate(id, &world.table, now).unwrap();
         let guest = world.facts(&pods[1]).footprint(&mut world.table);
@@ -201,6 +201,7 @@ proptest! {
         let rows: Vec<(Slot, Vec<PodChange<'_>>)> =
             gone.chain(come).chain(both).filter(|(slot, _)| world.table.is_live(*slot)).collect();
         let message = profile.overlay(id, &world.table, &rows, now).unwrap();
+ let message: Vec<bool> = message.into_iter().map(|result| result == FilterResult::Fits).collect();
         for ((slot, changes), message) in rows.iter().zip(message) {
             for change in changes {
                 match change {
@@ -209,7 +210,7 @@ proptest! {
                 }
             }
             profile.evaluate(id, &world.table, now).unwrap();
-            let feasible = profile.class(id).unwrap().feasible();
+            let feasible = profile.classes.get(id).unwrap().feasible();
             let fits = feasible.get(*slot as usize / 64).is_some_and(|w| w >> (slot % 64) & 1 == 1);
             prop_assert_eq!(message, fits, "slot {} with {:?}", slot, changes);
             for change in changes.iter().rev() {

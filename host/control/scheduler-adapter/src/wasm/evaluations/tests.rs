@@ -173,7 +173,7 @@ fn a_cached_failure_is_reported_again() {
 
     for class in 1..=3 {
         let before = revision.health.report().failures;
-        let details = profile.ask(0, &table, true, Instant::now(), |plugin| {
+        let details = profile.plugins.ask(0, &table, true, Instant::now(), |plugin| {
             plugin.prepare(class, b"{}")?;
             assert_eq!(plugin.score_raw(class, Rows::All)?, [1, 0, 2]);
             Ok(plugin.details().cloned().unwrap())
@@ -250,7 +250,7 @@ fn one_odd_node_does_not_break_a_rule() {
         table.set_node(name, &NodeFacts::from_value(&json!({"metadata": {"name": name}})));
     }
 
-    let masks = profile.ask(0, &table, true, Instant::now(), |plugin| {
+    let masks = profile.plugins.ask(0, &table, true, Instant::now(), |plugin| {
         plugin.prepare(1, b"{}")?;
         Ok([plugin.filter(1, Rows::Some(&[0]))?, plugin.filter(1, Rows::All)?])
     });

@@ -148,8 +148,8 @@ impl Binder {
         self.in_flight += 1;
         placer.actions.push(Action::Write {
             pod: pod.reference(uid),
-            plugin: profile.plugin_name(plugin).into(),
-            user: profile.user(plugin),
+            plugin: profile.plugins.name(plugin).into(),
+            user: profile.plugins.loaded.get(plugin).map_or_else(|| "".into(), |it| it.enabled.user.clone()),
             writes,
             ticket: record.ticket,
         });

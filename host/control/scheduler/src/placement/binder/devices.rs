@@ -23,8 +23,11 @@ pub(super) fn rank(placer: &mut Placer, record: &Record, selector: Option<&Selec
         return;
     };
 
-    let scorers: Vec<_> =
-        profile.with_hook(Hooks::SCORE_DEVICES).map(|at| (at, profile.weight(at))).collect();
+    let scorers: Vec<_> = profile
+        .plugins
+        .with_hook(Hooks::SCORE_DEVICES)
+        .map(|at| (at, profile.plugins.loaded[at].enabled.weight))
+        .collect();
     if scorers.is_empty() && selector.is_none() {
         return;
     }

@@ -58,7 +58,7 @@ impl Binder {
         let hint = match (&cause, &record) {
             (Cause::Rejected(plugin, _), Some(record)) => {
                 let profile = placer.profiles.get(record.profile);
-                let events = profile.map_or(EventSet::ALL, |profile| profile.plugin_events(*plugin));
+                let events = profile.map_or(EventSet::ALL, |profile| profile.plugins.events(*plugin));
                 let class = PodClass { profile: record.profile, def: record.def.clone() };
                 Some(RetryHint { class, events, has_occurred: placer.events.since(record.mark, events) })
             }
@@ -74,8 +74,13 @@ impl Binder {
 
     fn unreserve(&mut self, placer: &mut Placer, record: &Record, now: Instant) {
         let Some(profile) = placer.profiles.get(record.profile) else { return };
-        let mut plugins: Vec<usize> = profile.with_hook(Hooks::RESERVE).collect();
-        plugins.extend(profile.with_hook(Hooks::PERMIT).filter(|p| !profile.has(*p, Hooks::RESERVE)));
+        let mut plugins: Vec<usize> = profile.plugins.with_hook(Hooks::RESERVE).collect();
+        plugins.extend(
+            profile
+                .plugins
+                .with_hook(Hooks::PERMIT)
+                .filter(|p| !profile.plugins.loaded[*p].hooks.has(Hooks::RESERVE)),
+        );
         for plugin in plugins.into_iter().rev().filter(|p| record.plugins.contains(p)) {
             if let Ok(decisions) = ask(placer, record, plugin, now, |p, placement| p.unreserve(placement)) {
                 self.decide(record.profile, plugin, decisions);
@@ -97,7 +102,7 @@ impl Binder {
                     let Some((plugin, _)) = late else { continue };
                     let milliseconds = at.saturating_duration_since(record.since).as_millis();
                     let waited = GoDuration(i64::try_from(milliseconds * 1_000_000).unwrap_or(i64::MAX));
-                    let name = placer.profiles.get(record.profile).map_or("", |p| p.plugin_name(*plugin));
+                    let name = placer.profiles.get(record.profile).map_or("", |p| p.plugins.name(*plugin));
                     let message = format!("rejected due to timeout after waiting {waited} at plugin {name}");
                     Cause::Rejected(*plugin, message)
                 }
@@ -109,7 +114,8 @@ impl Binder {
             self.work.push_back(Work::Requeue(uid, cause));
         }
 
-        let instances = placer.profiles.iter().map(|p| p.instances()).sum();
+        let instances =
+            placer.profiles.iter().flat_map(|p| &p.plugins.loaded).map(|plugin| plugin.instance()).sum();
         if instances != self.instances {
             self.instances = instances;
             self.reject_lost_reservations(placer);
@@ -120,7 +126,7 @@ impl Binder {
     fn reject_lost_reservations(&mut self, placer: &Placer) {
         let lost = |r: &Record| match &r.stage {
             Stage::Permit(pending) => placer.profiles.get(r.profile).is_none_or(|profile| {
-                pending.iter().any(|(plugin, p)| profile.instance(*plugin) != p.instance)
+                pending.iter().any(|(plugin, p)| profile.plugins.instance(*plugin) != p.instance)
             }),
             _ => false,
         };

@@ -10,7 +10,7 @@ impl Binder {
     pub(crate) fn waits(&self, placer: &Placer, uid: &str, now: Instant) -> Vec<Wait> {
         let Some(record) = self.records.get(uid) else { return Vec::new() };
         let wait = |plugin: usize, extension_point, message: &str, deadline: Option<Instant>| Wait {
-            plugin: placer.profiles.get(record.profile).map_or("", |p| p.plugin_name(plugin)).to_owned(),
+            plugin: placer.profiles.get(record.profile).map_or("", |p| p.plugins.name(plugin)).to_owned(),
             extension_point,
             message: truncated(message),
             waited_seconds: now
