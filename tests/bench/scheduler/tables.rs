@@ -40,7 +40,7 @@ pub(crate) fn table(nodes: u32, pods: u32, profile: &Profile) -> NodeTable {
     let mut table = NodeTable::new();
     table.placed_mut().read(profile.plugins.placed_pod_fields().map(str::to_owned).collect());
     for i in 0..nodes {
-        table.set_node(&format!("fake-{i:05}"), &NodeFacts::from_value(&node(i)));
+        table.set_node(&format!("fake-{i:05}"), &NodeFacts::from_value(&node(i)).expect("a node"));
     }
     let apps: Vec<_> = (100..110).map(|app| PodFacts::from_value(Shape::Plain.pod(app, 0))).collect();
     let apps: Vec<_> = apps.iter().map(|facts| facts.footprint(&mut table)).collect();

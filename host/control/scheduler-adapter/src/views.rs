@@ -178,7 +178,7 @@ mod tests {
         table.placed_mut().read(shared.placed_pod_fields.clone());
         let node = json!({ "metadata": { "name": "a", "labels": { "x": "1" } },
             "status": { "allocatable": { "cpu": "4", "example.com/gpu": "2" } } });
-        table.set_node("a", &NodeFacts::from_value(&node));
+        table.set_node("a", &NodeFacts::from_value(&node).unwrap());
         let pod =
             json!({ "metadata": { "name": "p", "labels": { "app": "web" } }, "spec": { "priority": 7 } });
         let footprint = PodFacts::from_value(pod.clone()).footprint(&mut table);

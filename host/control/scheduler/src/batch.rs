@@ -50,6 +50,9 @@ mod workload;
 pub use crate::action::Publication;
 pub(crate) use commit::Command;
 pub use ledger::record_name;
+use orlop_types::resources::{
+    ADVANCE_RESERVATIONS, BATCH_QUEUES, JOBS, PODS, QUEUE_USAGES, QUEUED_JOBS, RESOURCE_QUOTAS,
+};
 pub(crate) use planning::PassLimit;
 pub(crate) use stopping::{Aborted, Stop};
 
@@ -62,9 +65,7 @@ use jiff::Timestamp;
 
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_apimachinery::{Gvr, Object};
-use orlop_batch::{
-    ADVANCE_RESERVATIONS, BATCH_QUEUES, JobPhase, JobStatus, QUEUE_USAGES, QUEUED_JOBS, reason,
-};
+use orlop_batch::{JobPhase, JobStatus, reason};
 use orlop_polling::backoff;
 use planning::Planning;
 use state::Jobs;
@@ -76,10 +77,6 @@ const NEVER: Time = Time::MAX;
 /// The beginning of a reservation that waits for groups without a time limit. It is later than every deadline.
 const UNKNOWN: Time = NEVER - 1;
 const SECOND: Time = 1000;
-
-static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-static RESOURCE_QUOTAS: Gvr = Gvr::new("", "v1", "resourcequotas");
 
 /// Returns one second, doubled for each of the earlier `retries`, and at most `max`.
 fn retry_delay(retries: u32, max: Time) -> Time {

@@ -7,13 +7,13 @@ mod supply;
 pub(crate) use accounting::{ByResource, ClaimId, DeviceRequests, WHOLE};
 
 use crate::action::Key;
-use crate::pod::Uid;
+use crate::pod::{PodFacts, Uid, add_computed};
 use accounting::{Accounts, Counts};
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, text};
 use orlop_devices::Classes;
 use orlop_devices::api::{AllocationResult, DeviceClass, ResourceClaim};
 use orlop_devices::extended::ExtendedClaim;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
@@ -51,6 +51,16 @@ impl Claimant {
     fn keys(&self) -> impl Iterator<Item = &Key> {
         self.claims.iter().map(|(key, _)| key).chain(self.extended.iter().map(|(key, _)| key))
     }
+}
+
+/// `computed.claimant`
+#[derive(Serialize)]
+struct Identity<'a> {
+    namespace: &'a str,
+    name: &'a str,
+    uid: &'a str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    bound: bool,
 }
 
 fn parse<T: DeserializeOwned>(object: &Object, unreadable: fn(&Value, &serde_json::Error) -> T) -> T {
@@ -100,33 +110,40 @@ impl Devices {
     }
 
     /// Notes the claims of a pod, and adds `computed.claimant` and `computed.extendedResourceClaim` to it.
-    pub fn complete(&mut self, object: &Object, pod: &mut Value) {
+    pub fn complete(&mut self, object: &Object, pod: &mut PodFacts) {
         let counted =
             self.pods.get_mut(object.uid()).map(|pod| std::mem::take(&mut pod.counted)).unwrap_or_default();
         self.remove_pod(object.uid());
-        let extended = ExtendedClaim::of(pod, &self.classes);
-        if extended.is_none() && pod["computed"].get("resourceClaims").is_none() {
+        let extended = ExtendedClaim::of(&pod.value, &self.classes);
+        if extended.is_none() && pod.resource_claims.is_empty() {
             return self.accounts.add_pod(object.uid(), &counted, -1);
         }
-        let mut identity =
-            json!({"namespace": object.namespace(), "name": object.name(), "uid": object.uid()});
-        if !text(&pod["spec"]["nodeName"]).is_empty() {
-            identity["bound"] = true.into();
-        }
-        pod["computed"]["claimant"] = identity;
-        extended.iter().for_each(|claim| pod["computed"]["extendedResourceClaim"] = json!(claim));
+
+        let identity = Identity {
+            namespace: object.namespace(),
+            name: object.name(),
+            uid: object.uid(),
+            bound: !pod.node.is_empty(),
+        };
+        add_computed(&mut pod.value, [("claimant", json!(identity))]);
+        add_computed(&mut pod.value, extended.iter().map(|claim| ("extendedResourceClaim", json!(claim))));
+
         let key = |name: &str| -> Key { (object.namespace().into(), name.into()) };
-        let claims = || items(&pod["computed"]["resourceClaims"]);
+        let claims = pod.resource_claims.iter();
         let claimant = Claimant {
-            claims: claims()
-                .filter_map(|it| Some((key(it["name"].as_str()?), it.get("pod").is_some())))
+            claims: claims
+                .clone()
+                .filter_map(|it| Some((key(it.name.as_ref()?.as_ref()?), it.pod.is_some())))
                 .collect(),
-            is_incomplete: claims().any(|it| it.get("name").is_none()),
+            is_incomplete: claims.clone().any(|claim| claim.name.is_none()),
             extended: extended.map(|claim| (key(&claim.name), claim)),
             counted,
         };
+
         let uid: Uid = object.uid().into();
-        claimant.keys().for_each(|key| _ = self.users.entry(key.clone()).or_default().insert(uid.clone()));
+        for key in claimant.keys() {
+            self.users.entry(key.clone()).or_default().insert(uid.clone());
+        }
         self.pods.insert(uid, claimant);
     }
 

@@ -1,9 +1,13 @@
 //! PodDisruptionBudgets, as used by preemption and rebalancing.
 
 use crate::action::Key;
+use crate::decode::decode_or_warn;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::selector::Selector;
-use serde_json::Value;
+use orlop_types::meta::v1::LabelSelector;
+use orlop_types::policy::v1::PodDisruptionBudget;
+use orlop_types::prelude::*;
+use orlop_types::rules;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -16,6 +20,22 @@ struct Budget {
     allowed: i64,
     /// `status.disruptedPods`, whose evictions are already counted.
     disrupted: HashSet<Box<str>>,
+}
+
+impl Budget {
+    fn of(budget: &PodDisruptionBudget) -> Self {
+        let selector = budget.spec().selector.as_ref();
+        let status = budget.status();
+
+        // As upstream, a missing, empty or invalid selector protects no pod from preemption.
+        let compiled = selector.filter(|it| !is_empty(it)).and_then(|it| rules::selector(Some(it)).ok());
+        Self {
+            selector: compiled.unwrap_or_else(Selector::nothing),
+            selects_all: selector.is_some_and(is_empty),
+            allowed: status.disruptions_allowed.map_or(0, i64::from),
+            disrupted: status.disrupted_pods.iter().flatten().map(|(name, _)| name.as_str().into()).collect(),
+        }
+    }
 }
 
 /// All budgets, by namespace.
@@ -42,18 +62,16 @@ impl Budgets {
             }
             return;
         };
-        let value = object.to_value();
-        // As upstream, a missing, empty or invalid selector protects no pod from preemption.
-        let selector = value.pointer("/spec/selector").filter(|s| !is_empty(s));
-        let selector = selector.map_or_else(Selector::nothing, |s| {
-            Selector::from_label_selector(s).unwrap_or_else(|_| Selector::nothing())
-        });
-        let disrupted = value.pointer("/status/disruptedPods").and_then(Value::as_object);
-        let budget = Budget {
-            selector,
-            selects_all: value.pointer("/spec/selector").is_some_and(|s| s.is_object() && is_empty(s)),
-            allowed: value.pointer("/status/disruptionsAllowed").and_then(Value::as_i64).unwrap_or(0),
-            disrupted: disrupted.into_iter().flatten().map(|(name, _)| name.as_str().into()).collect(),
+
+        let budget = match decode_or_warn(object) {
+            Some(budget) => Budget::of(&budget),
+            // Rebalancing then moves no pod of the namespace.
+            None => Budget {
+                selector: Selector::nothing(),
+                selects_all: true,
+                allowed: 0,
+                disrupted: HashSet::new(),
+            },
         };
         self.by_namespace.entry(key.0.clone()).or_default().insert(key.1.clone(), budget);
     }
@@ -100,13 +118,9 @@ impl Budgets {
 }
 
 /// Whether a LabelSelector has no requirement.
-fn is_empty(selector: &Value) -> bool {
-    let lacks = |key: &str| match selector.get(key) {
-        Some(Value::Object(labels)) => labels.is_empty(),
-        Some(Value::Array(expressions)) => expressions.is_empty(),
-        _ => true,
-    };
-    lacks("matchLabels") && lacks("matchExpressions")
+fn is_empty(selector: &LabelSelector) -> bool {
+    selector.match_labels.as_ref().is_none_or(BTreeMap::is_empty)
+        && selector.match_expressions.as_ref().is_none_or(Vec::is_empty)
 }
 
 #[cfg(test)]

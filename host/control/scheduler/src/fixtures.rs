@@ -4,6 +4,7 @@ use crate::placement::{Placer, WaitingPod};
 use crate::pod::Uid;
 use crate::profile::Profile;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::patch::merge_patch;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -17,9 +18,7 @@ pub(crate) fn placer(nodes: &[&str]) -> Placer {
 
 /// Adds an unbound pod to the namespace `ns`. Its name is its UID.
 pub(crate) fn add_pod(placer: &mut Placer, uid: &Uid, mut metadata: Value) -> WaitingPod {
-    metadata["namespace"] = json!("ns");
-    metadata["name"] = json!(uid);
-    metadata["uid"] = json!(uid);
+    merge_patch(&mut metadata, &json!({"namespace": "ns", "name": uid, "uid": uid}));
     let object = Arc::new(Object::from_value(&json!({"metadata": metadata, "spec": {}})).unwrap());
 
     let facts = placer.facts(&object);

@@ -9,6 +9,10 @@
 //! - A [`profile::Profile`] calls its plugins for one [`class::Class`] of pods on the whole [`table::NodeTable`].
 //! - The traits in [`framework`] hide how plugins run.
 //!
+//! Objects are read through small views, such as [`pod::PodFacts`] and [`table::NodeFacts`]. Plugins get the fields that
+//! their manifests name, as a [`projection`] of the JSON. Checks that run for every event look at single fields of an
+//! object's text, so that most pods are never parsed.
+//!
 //! Invariant: the result equals filtering and scoring every node individually for every pod, unless a profile sets
 //! `percentageOfNodesToScore`.
 #![forbid(unsafe_code)]
@@ -20,6 +24,7 @@ pub mod columns;
 pub mod config;
 mod cycle;
 pub mod decisions;
+mod decode;
 pub mod devices;
 mod disruption;
 pub mod engine;

@@ -1,13 +1,19 @@
 //! The parts of a pod that the scheduler uses.
 
-use crate::projection::{HostPort, add_claims, computed, host_ports};
-use crate::resources::{Requests, pod_requests};
+pub(crate) mod life;
+pub(crate) mod relations;
+pub(crate) mod view;
+
+use crate::projection::{HostPort, ResourceClaimRef, add_claims, computed, host_ports, resource_claims};
+use crate::resources::Requests;
 use crate::table::{Footprint, NodeTable};
-use orlop_apimachinery::Object;
-use orlop_apimachinery::json::pointer;
+use orlop_apimachinery::{Object, ObjectMeta};
+use orlop_types::pods::PodPhase;
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use view::PodView;
 
 /// Plugins hold the host IPs of all pods. A pod whose IPs are longer than this in total occupies its ports on every IP.
 const MAX_HOST_IP_BYTES: usize = 512;
@@ -16,7 +22,7 @@ const MAX_HOST_IP_BYTES: usize = 512;
 pub type Uid = Arc<str>;
 
 /// A pod object, parsed as far as scheduling goes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct PodFacts {
     /// The whole object with `computed` added; dropped as soon as its class is known.
     pub value: Value,
@@ -38,6 +44,16 @@ pub struct PodFacts {
     pub ports: Vec<HostPort>,
     /// The condition PodScheduled.
     pub scheduled: Option<ScheduledCondition>,
+    /// `status.nominatedNodeName`
+    pub nominated: Option<Arc<str>>,
+    pub(crate) resource_claims: Vec<ResourceClaimRef>,
+}
+
+/// Adds fields that depend on other objects to the `computed` fields of a pod.
+pub(crate) fn add_computed(pod: &mut Value, fields: impl IntoIterator<Item = (&'static str, Value)>) {
+    if let Some(Value::Object(computed)) = pod.get_mut("computed") {
+        computed.extend(fields.into_iter().map(|(name, value)| (name.to_owned(), value)));
+    }
 }
 
 /// The condition PodScheduled as the API server has it.
@@ -60,56 +76,63 @@ impl PodFacts {
         Self::from_value(object.to_unmanaged_value())
     }
 
-    /// Reads a parsed Pod.
+    /// Reads a parsed Pod. An unreadable one, which no API server stores, is logged and belongs to no scheduler.
     #[must_use]
     pub fn from_value(mut value: Value) -> Self {
-        let text = |v: Option<&Value>| v.and_then(Value::as_str).unwrap_or("").to_owned();
-        let spec = value.get("spec").unwrap_or(&Value::Null);
-        let requests = pod_requests(&value);
-        let ports = host_ports(spec);
-        let gates = spec.get("schedulingGates").and_then(Value::as_array).into_iter().flatten();
-        let conditions = pointer::at(&value, "/status/conditions").and_then(Value::as_array);
-        let scheduled = conditions
-            .into_iter()
-            .flatten()
-            .find(|c| c.get("type").and_then(Value::as_str) == Some("PodScheduled"))
-            .map(|c| ScheduledCondition {
-                status: text(c.get("status")),
-                reason: text(c.get("reason")),
-                message: text(c.get("message")),
-                since: text(c.get("lastTransitionTime")),
-            });
-        let phase = pointer::at(&value, "/status/phase").and_then(Value::as_str);
-        let scheduler = spec.get("schedulerName").and_then(Value::as_str).filter(|s| !s.is_empty());
-        let mut facts = Self {
-            node: text(spec.get("nodeName")),
-            scheduler: scheduler.unwrap_or("default-scheduler").to_owned(),
-            priority: spec
-                .get("priority")
-                .and_then(Value::as_i64)
-                .and_then(|p| p.try_into().ok())
-                .unwrap_or(0),
-            gates: gates.map(|g| text(g.get("name"))).collect(),
-            never_preempts: spec.get("preemptionPolicy").and_then(Value::as_str) == Some("Never"),
-            ended: matches!(phase, Some("Succeeded" | "Failed")),
-            scheduled,
-            requests,
-            ports,
-            value: Value::Null,
+        let pod = match PodView::deserialize(&value) {
+            Ok(pod) => pod,
+            Err(error) => {
+                let meta = ObjectMeta::from_value(&value).unwrap_or_default();
+                tracing::warn!(namespace = &*meta.namespace, name = &*meta.name, %error, "cannot read a pod");
+                return Self::default();
+            }
         };
+        let facts = Self::of(&pod);
+
         let mut computed = computed(&facts.requests, &facts.ports);
         if let Value::Object(computed) = &mut computed {
-            add_claims(computed, &value);
+            add_claims(computed, &pod, &facts.resource_claims);
             computed.insert("priority".to_owned(), facts.priority.into());
-            let terminating =
-                pointer::at(&value, "/metadata/deletionTimestamp").is_some_and(|t| !t.is_null());
-            computed.insert("terminating".to_owned(), terminating.into());
+            computed.insert("terminating".to_owned(), pod.metadata.deletion_timestamp.is_some().into());
         }
-        if let Value::Object(map) = &mut value {
-            map.insert("computed".to_owned(), computed);
+        if let Value::Object(fields) = &mut value {
+            fields.insert("computed".to_owned(), computed);
         }
-        facts.value = value;
-        facts
+        Self { value, ..facts }
+    }
+
+    fn of(pod: &PodView<'_>) -> Self {
+        let PodView { spec, status, .. } = pod;
+        let scheduler =
+            if spec.scheduler_name.is_empty() { "default-scheduler" } else { spec.scheduler_name };
+        let scheduled = status.condition("PodScheduled").map(|condition| ScheduledCondition {
+            status: condition.status.to_owned(),
+            reason: condition.reason.to_owned(),
+            message: condition.message.to_owned(),
+            since: condition.last_transition_time.to_owned(),
+        });
+
+        Self {
+            value: Value::Null,
+            node: spec.node_name.to_owned(),
+            scheduler: scheduler.to_owned(),
+            priority: spec.priority,
+            gates: spec.scheduling_gates.iter().map(|gate| gate.name.to_owned()).collect(),
+            never_preempts: spec.preemption_policy == "Never",
+            ended: PodPhase::from(status.phase).is_finished(),
+            requests: Requests::of(pod),
+            ports: host_ports(spec),
+            scheduled,
+            nominated: Some(status.nominated_node_name).filter(|node| !node.is_empty()).map(Arc::from),
+            resource_claims: resource_claims(pod),
+        }
+    }
+
+    /// Makes plugins see the pod without its node.
+    pub(crate) fn hide_node(&mut self) {
+        if let Some(Value::Object(spec)) = self.value.get_mut("spec") {
+            spec.remove("nodeName");
+        }
     }
 
     /// Returns the pod's footprint on a node, interned in `table`.

@@ -12,9 +12,9 @@ use crate::disruption::Allowance;
 use crate::error::Failed;
 use crate::placement::{Binder, OpenClass, Placer, Pod, PodClass, Revision, State};
 use crate::pod::Uid;
+use crate::pod::life::PodLife;
 use crate::table::{PodChange, Slot};
 use candidates::{Candidate, PostFilter, PotentialVictim, RejectedRow, started};
-use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -266,24 +266,15 @@ fn nominate(placer: &mut Placer, uid: &Uid, priority: i32, slot: Slot, victims: 
 
 /// Whether the pod is terminating because the scheduler preempted it.
 fn is_preempted(pod: &Pod) -> bool {
-    let value = pod.object.to_value();
-    let conditions = value.pointer("/status/conditions").and_then(Value::as_array);
-    conditions.into_iter().flatten().any(|c| {
-        c["type"] == "DisruptionTarget"
-            && (c["reason"] == "PreemptionByScheduler" || c["reason"] == orlop_batch::REQUEUED_REASON)
+    let Some(life) = PodLife::of(&pod.object) else { return false };
+    life.status.conditions.0.iter().any(|it| {
+        it.r#type == "DisruptionTarget"
+            && (it.reason == "PreemptionByScheduler" || it.reason == orlop_batch::REQUEUED_REASON)
     })
 }
 
 /// Returns when the pod got the condition DisruptionTarget.
 fn disrupted_since(pod: &Pod) -> Option<Arc<str>> {
-    let value = pod.object.to_value();
-    let conditions = value.pointer("/status/conditions").and_then(Value::as_array);
-    let text = |condition: &Value, key: &str| -> Option<Arc<str>> {
-        condition.get(key).and_then(Value::as_str).map(Into::into)
-    };
-
-    let is_it = |c: &&Value| {
-        text(c, "type").as_deref() == Some("DisruptionTarget") && text(c, "status").as_deref() == Some("True")
-    };
-    conditions.into_iter().flatten().find(is_it).and_then(|condition| text(condition, "lastTransitionTime"))
+    let life = PodLife::of(&pod.object)?;
+    Some(life.status.conditions.get_true("DisruptionTarget")?.last_transition_time?.to_string().into())
 }

@@ -4,8 +4,9 @@
 
 mod claims;
 
-pub use claims::add_claims;
+pub(crate) use claims::{ResourceClaimRef, add_claims, resource_claims};
 
+use crate::pod::view::Spec;
 use crate::resources::{DEFAULT_MEMORY, DEFAULT_MILLI_CPU, Requests};
 use orlop_apimachinery::raw;
 use serde_json::{Map, Value, json};
@@ -231,24 +232,18 @@ impl HostPort {
 }
 
 /// The host ports of a pod's containers and sidecars, each once.
-#[must_use]
-pub fn host_ports(spec: &Value) -> Vec<HostPort> {
-    let list = |holder: &str| spec.get(holder).and_then(Value::as_array).into_iter().flatten();
-    let sidecars =
-        list("initContainers").filter(|c| c.get("restartPolicy").and_then(Value::as_str) == Some("Always"));
-    let mut ports: Vec<HostPort> = list("containers")
-        .chain(sidecars)
-        .flat_map(|c| c.get("ports").and_then(Value::as_array).into_iter().flatten())
+pub(crate) fn host_ports(spec: &Spec<'_>) -> Vec<HostPort> {
+    let sidecars = spec.init_containers.iter().filter(|container| container.is_sidecar());
+    let declared = spec.containers.iter().chain(sidecars).flat_map(|container| &container.ports);
+
+    let or =
+        |text: Option<&str>, default: &str| text.filter(|it| !it.is_empty()).unwrap_or(default).to_owned();
+    let mut ports: Vec<HostPort> = declared
         .filter_map(|port| {
-            let text = |key: &str, default: &str| {
-                let value = port.get(key).and_then(Value::as_str).filter(|v| !v.is_empty());
-                value.unwrap_or(default).to_owned()
-            };
-            let number = port.get("hostPort").and_then(Value::as_u64)?;
             Some(HostPort {
-                ip: text("hostIP", "0.0.0.0"),
-                protocol: text("protocol", "TCP"),
-                port: u16::try_from(number).ok().filter(|p| *p > 0)?,
+                port: u16::try_from(port.host_port).ok().filter(|number| *number > 0)?,
+                ip: or(port.host_ip, "0.0.0.0"),
+                protocol: or(port.protocol, "TCP"),
             })
         })
         .collect();
@@ -344,7 +339,7 @@ mod tests {
                 {"restartPolicy": "Always", "ports": [{"hostPort": 80}]},
             ],
         });
-        let ports = host_ports(&spec);
+        let ports = host_ports(&serde::Deserialize::deserialize(&spec).unwrap());
         let port =
             |ip: &str, protocol: &str, port| HostPort { ip: ip.into(), protocol: protocol.into(), port };
         assert_eq!(ports, [port("0.0.0.0", "TCP", 80), port("10.0.0.1", "UDP", 53)]);

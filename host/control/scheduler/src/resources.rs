@@ -4,9 +4,10 @@
 //! During an in-place resize, a pod counts with the maximum of its desired, allocated and actual resources; the desired
 //! ones are ignored if the resize is infeasible. Source: `component-helpers/resource` of Kubernetes v1.36.
 
+use crate::pod::view::{Container, ContainerStatus, PodView};
 use orlop_apimachinery::Quantity;
-use orlop_apimachinery::json::key::{items, text};
-use orlop_apimachinery::resources::{Amount, CPU, MEMORY, aggregate, is_pod_level, is_sidecar};
+use orlop_apimachinery::resources::{Amount, CPU, MEMORY, aggregate, is_pod_level};
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -38,39 +39,50 @@ pub struct Requests {
     pub nonzero_memory: i64,
 }
 
-/// The requests of a Pod object.
-#[must_use]
-pub fn pod_requests(pod: &Value) -> Requests {
-    let exact = effective(pod, &[]);
-    let pod_level = pod.get("spec").map(requests_of).unwrap_or_default();
-    let is_set = pod_level.keys().any(|name| is_pod_level(name));
-    // A pod-level request covers all containers, so defaults apply only to resources that nothing requests.
-    let lacks = |name: &str| !is_set || exact.get(name).is_none_or(|value| *value == 0);
-    let defaults: Vec<(&str, i64)> = [(CPU, DEFAULT_MILLI_CPU), (MEMORY, DEFAULT_MEMORY)]
-        .into_iter()
-        .filter(|(name, _)| lacks(name))
-        .collect();
-    let nonzero = if defaults.is_empty() { exact.clone() } else { effective(pod, &defaults) };
-    Requests {
-        nonzero_cpu: nonzero.get(CPU).copied().unwrap_or(0),
-        nonzero_memory: nonzero.get(MEMORY).copied().unwrap_or(0),
-        exact,
+/// Returns the requests of a Pod object.
+///
+/// # Errors
+/// If a field has the wrong type.
+pub fn pod_requests(pod: &Value) -> Result<Requests, serde_json::Error> {
+    PodView::deserialize(pod).map(|pod| Requests::of(&pod))
+}
+
+impl Requests {
+    pub(crate) fn of(pod: &PodView<'_>) -> Self {
+        let exact = effective(pod, &[]);
+
+        // A pod-level request covers all containers, so defaults apply only to resources that nothing requests.
+        let is_set = has_pod_level_requests(pod);
+        let lacks = |name: &str| !is_set || exact.get(name).is_none_or(|value| *value == 0);
+        let defaults: Vec<(&str, i64)> = [(CPU, DEFAULT_MILLI_CPU), (MEMORY, DEFAULT_MEMORY)]
+            .into_iter()
+            .filter(|(name, _)| lacks(name))
+            .collect();
+        let nonzero = if defaults.is_empty() { exact.clone() } else { effective(pod, &defaults) };
+
+        Self {
+            nonzero_cpu: nonzero.get(CPU).copied().unwrap_or(0),
+            nonzero_memory: nonzero.get(MEMORY).copied().unwrap_or(0),
+            exact,
+        }
     }
 }
 
 /// `defaults` are for containers that lack the resource.
-fn effective(pod: &Value, defaults: &[(&str, i64)]) -> Amounts {
-    let (spec, status) = (pod.get("spec").unwrap_or(&Value::Null), pod.get("status").unwrap_or(&Value::Null));
-    let infeasible = is_resize_infeasible(status);
-    let container_requests = |container: &Value, statuses: &str| {
-        let mut requests = requests_of(container);
-        let status = items(status, statuses).find(|s| s.get("name") == container.get("name"));
-        if let Some(status) = status.filter(|s| s.get("resources").is_some_and(Value::is_object)) {
+fn effective(pod: &PodView<'_>, defaults: &[(&str, i64)]) -> Amounts {
+    let PodView { spec, status, .. } = pod;
+    let infeasible = status.condition("PodResizePending").is_some_and(|it| it.reason == "Infeasible");
+
+    let container_requests = |container: &Container<'_>, statuses: &[ContainerStatus<'_>]| {
+        let mut requests = container.resources.requests.0.clone();
+        if let Some(status) = statuses.iter().find(|status| status.name == container.name)
+            && let Some(actual) = &status.resources
+        {
             if infeasible {
                 requests.clear();
             }
-            requests.raise(&requests_of(status));
-            requests.raise(&amounts(status.get("allocatedResources")));
+            requests.raise(&actual.requests.0);
+            requests.raise(&status.allocated_resources.0);
         }
         for (name, value) in defaults {
             requests.entry((*name).to_owned()).or_insert(*value);
@@ -78,61 +90,56 @@ fn effective(pod: &Value, defaults: &[(&str, i64)]) -> Amounts {
         requests
     };
     let mut total = aggregate(
-        items(spec, "containers").map(|container| container_requests(container, "containerStatuses")),
-        items(spec, "initContainers").map(|container| {
+        spec.containers.iter().map(|container| container_requests(container, &status.container_statuses)),
+        spec.init_containers.iter().map(|container| {
             // Only sidecars can be resized, so the status of other init containers is ignored.
-            let sidecar = is_sidecar(container);
-            (container_requests(container, if sidecar { "initContainerStatuses" } else { "" }), sidecar)
+            let statuses = if container.is_sidecar() { &status.init_container_statuses[..] } else { &[] };
+            (container_requests(container, statuses), container.is_sidecar())
         }),
     );
-    let overhead = amounts(spec.get("overhead"));
-    for (name, value) in pod_level(spec, status, &overhead, infeasible) {
-        if is_pod_level(&name) {
-            total.insert(name, value);
-        }
+
+    if has_pod_level_requests(pod) {
+        total.extend(pod_level(pod, infeasible).into_iter().filter(|(name, _)| is_pod_level(name)));
     }
-    total.accumulate(&overhead);
+    total.accumulate(&spec.overhead.0);
     total
 }
 
+fn has_pod_level_requests(pod: &PodView<'_>) -> bool {
+    pod.spec.resources.requests.0.keys().any(|name| is_pod_level(name))
+}
+
 /// Returns the pod-level requests. The values in the status include the overhead, which is subtracted.
-fn pod_level(spec: &Value, status: &Value, overhead: &Amounts, infeasible: bool) -> Amounts {
-    let mut requests = requests_of(spec);
-    if !requests.keys().any(|name| is_pod_level(name)) {
-        return Amounts::new();
+fn pod_level(PodView { spec, status, .. }: &PodView<'_>, infeasible: bool) -> Amounts {
+    let reported = [status.resources.as_ref().map(|it| &it.requests), status.allocated_resources.as_ref()];
+    let mut requests = spec.resources.requests.0.clone();
+    if infeasible && reported.iter().any(Option::is_some) {
+        requests.clear();
     }
-    let told = [status.pointer("/resources/requests"), status.get("allocatedResources")];
-    if status.get("resources").is_some() || status.get("allocatedResources").is_some() {
-        if infeasible {
-            requests.clear();
+
+    for AmountList(list) in reported.into_iter().flatten() {
+        let mut list = list.clone();
+        for (name, value) in &mut list {
+            *value -= spec.overhead.0.get(name).copied().unwrap_or(0);
         }
-        for list in told {
-            let mut list = amounts(list);
-            for (name, value) in &mut list {
-                *value -= overhead.get(name).copied().unwrap_or(0);
-            }
-            requests.raise(&list);
-        }
+        requests.raise(&list);
     }
     requests
 }
 
-/// Whether the node has reported the pod's pending resize as infeasible.
-fn is_resize_infeasible(status: &Value) -> bool {
-    let pending = items(status, "conditions").find(|condition| text(condition, "type") == "PodResizePending");
-    pending.is_some_and(|condition| text(condition, "reason") == "Infeasible")
-}
+/// A resource list in a view. Invalid quantities are skipped.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(from = "BTreeMap<String, Value>")]
+pub struct AmountList(pub Amounts);
 
-/// `resources.requests` of a container, its status or a pod spec.
-fn requests_of(holder: &Value) -> Amounts {
-    amounts(holder.get("resources").and_then(|r| r.get("requests")))
-}
-
-/// Parses a resource list, skipping invalid quantities.
-#[must_use]
-pub fn amounts(list: Option<&Value>) -> Amounts {
-    let Some(Value::Object(map)) = list else { return Amounts::new() };
-    map.iter().filter_map(|(name, q)| Some((name.clone(), amount(name, q)?))).collect()
+impl From<BTreeMap<String, Value>> for AmountList {
+    fn from(list: BTreeMap<String, Value>) -> Self {
+        Self(
+            list.into_iter()
+                .filter_map(|(name, quantity)| amount(&name, &quantity).map(|it| (name, it)))
+                .collect(),
+        )
+    }
 }
 
 #[cfg(test)]
@@ -149,7 +156,7 @@ mod tests {
     }
 
     fn requests(spec: &Value) -> Requests {
-        pod_requests(&json!({ "spec": spec }))
+        pod_requests(&json!({ "spec": spec })).unwrap()
     }
 
     #[test]
@@ -211,7 +218,7 @@ mod tests {
             let actual = json!({"requests": {"cpu": actual}});
             json!([{"name": "c", "allocatedResources": {"cpu": allocated}, "resources": actual}])
         };
-        let cpu = |pod: &Value| pod_requests(pod).exact["cpu"];
+        let cpu = |pod: &Value| pod_requests(pod).unwrap().exact["cpu"];
         for (wanted, allocated, actual) in [("3", "1", "1"), ("1", "3", "2"), ("1", "1", "3")] {
             let statuses = told(allocated, actual);
             let mut pod =
@@ -246,8 +253,8 @@ mod tests {
             },
             "status": {"resources": {"requests": {"cpu": "2500m"}}, "allocatedResources": {"cpu": "3500m"}},
         });
-        assert_eq!(pod_requests(&pod).exact["cpu"], 4500);
+        assert_eq!(pod_requests(&pod).unwrap().exact["cpu"], 4500);
         pod["status"]["conditions"] = json!([{"type": "PodResizePending", "reason": "Infeasible"}]);
-        assert_eq!(pod_requests(&pod).exact["cpu"], 3500);
+        assert_eq!(pod_requests(&pod).unwrap().exact["cpu"], 3500);
     }
 }

@@ -3,8 +3,13 @@
 //!
 //! [`Affected`] describes the pods that a change affects, so that only those are parsed again.
 
+use crate::decode::decode_or_warn;
+use crate::pod::add_computed;
 use orlop_apimachinery::{Gvr, Object};
-use serde_json::{Map, Value, json};
+use orlop_types::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use orlop_types::{kind, nullable, resources};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// The kinds of objects that affect a pod's scheduling.
@@ -48,19 +53,20 @@ impl Surrounding {
 
     /// Returns the resource of this kind.
     #[must_use]
-    pub const fn gvr(self) -> Gvr {
-        match self {
-            Self::Namespace => Gvr::new("", "v1", "namespaces"),
-            Self::Service => Gvr::new("", "v1", "services"),
-            Self::ReplicationController => Gvr::new("", "v1", "replicationcontrollers"),
-            Self::ReplicaSet => Gvr::new("apps", "v1", "replicasets"),
-            Self::StatefulSet => Gvr::new("apps", "v1", "statefulsets"),
-            Self::PodDisruptionBudget => Gvr::new("policy", "v1", "poddisruptionbudgets"),
-            Self::DeviceClass => Gvr::new("resource.k8s.io", "v1", "deviceclasses"),
-            Self::ResourceSlice => Gvr::new("resource.k8s.io", "v1", "resourceslices"),
-            Self::ResourceClaim => Gvr::new("resource.k8s.io", "v1", "resourceclaims"),
-            Self::Job => Gvr::new("batch", "v1", "jobs"),
-        }
+    pub fn gvr(self) -> Gvr {
+        let resource = match self {
+            Self::Namespace => &resources::NAMESPACES,
+            Self::Service => &resources::SERVICES,
+            Self::ReplicationController => &resources::REPLICATION_CONTROLLERS,
+            Self::ReplicaSet => &resources::REPLICA_SETS,
+            Self::StatefulSet => &resources::STATEFUL_SETS,
+            Self::PodDisruptionBudget => &resources::POD_DISRUPTION_BUDGETS,
+            Self::DeviceClass => &resources::DEVICE_CLASSES,
+            Self::ResourceSlice => &resources::RESOURCE_SLICES,
+            Self::ResourceClaim => &resources::RESOURCE_CLAIMS,
+            Self::Job => &resources::JOBS,
+        };
+        resource.clone()
     }
 
     /// The kind of controller that an owner reference names.
@@ -81,7 +87,7 @@ pub struct Affected {
     namespace: String,
     name: String,
     /// The old and new selectors of a Service.
-    selectors: Vec<Value>,
+    selectors: Vec<Labels>,
 }
 
 impl Affected {
@@ -99,7 +105,7 @@ impl Affected {
         }
         match self.kind {
             Surrounding::Namespace => true,
-            Surrounding::Service => self.selectors.iter().any(|s| selects(s, |key| pod.label(key))),
+            Surrounding::Service => self.selectors.iter().any(|s| selects(s, pod)),
             kind => pod.controller_ref().is_some_and(|owner| {
                 Surrounding::of_owner(&owner.api_version, &owner.kind) == Some(kind)
                     && *owner.name == *self.name
@@ -109,10 +115,88 @@ impl Affected {
 }
 
 /// Whether a Service's selector, a map, selects labels. An empty one selects nothing.
-fn selects<'a>(selector: &Value, label: impl Fn(&str) -> Option<&'a str>) -> bool {
-    selector
-        .as_object()
-        .is_some_and(|s| !s.is_empty() && s.iter().all(|(key, value)| label(key) == value.as_str()))
+fn selects(selector: &Labels, pod: &Object) -> bool {
+    !selector.is_empty() && selector.iter().all(|(key, value)| pod.label(key) == Some(value))
+}
+
+type Labels = BTreeMap<String, String>;
+
+/// A label selector, as `computed.defaultSelector` has it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PodSelector {
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    match_labels: Labels,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    match_expressions: Vec<LabelSelectorRequirement>,
+}
+
+/// An object that selects pods. `S` is its kind of selector.
+#[derive(Default, Deserialize)]
+#[serde(default, bound = "S: Default + Deserialize<'de>")]
+struct Selecting<S> {
+    #[serde(deserialize_with = "nullable")]
+    spec: SelectingSpec<S>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, bound = "S: Default + Deserialize<'de>")]
+struct SelectingSpec<S> {
+    selector: Option<S>,
+    #[serde(deserialize_with = "nullable")]
+    template: Template,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Template {
+    #[serde(deserialize_with = "nullable")]
+    spec: TemplateSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TemplateSpec {
+    #[serde(deserialize_with = "nullable")]
+    node_name: String,
+}
+
+/// Declares the view of a kind that selects pods.
+macro_rules! selecting {
+    ($($name:ident($selector:ty): $resource:path,)+) => {$(
+        #[derive(Deserialize)]
+        struct $name(Selecting<$selector>);
+        kind!($name, $resource);
+    )+};
+}
+
+selecting! {
+    Service(Labels): resources::SERVICES,
+    ReplicationController(Labels): resources::REPLICATION_CONTROLLERS,
+    ReplicaSet(LabelSelector): resources::REPLICA_SETS,
+    StatefulSet(LabelSelector): resources::STATEFUL_SETS,
+}
+
+/// Reads a controller, and gives its selector one form for all kinds.
+fn controller_spec(kind: Surrounding, object: &Object) -> Option<SelectingSpec<PodSelector>> {
+    let SelectingSpec { selector, template } = match kind {
+        Surrounding::ReplicationController => {
+            let SelectingSpec { selector, template } =
+                decode_or_warn::<ReplicationController>(object)?.0.spec;
+            let selector =
+                selector.map(|match_labels| PodSelector { match_labels, ..PodSelector::default() });
+            return Some(SelectingSpec { selector, template });
+        }
+        Surrounding::ReplicaSet => decode_or_warn::<ReplicaSet>(object)?.0.spec,
+        Surrounding::StatefulSet => decode_or_warn::<StatefulSet>(object)?.0.spec,
+        _ => return None,
+    };
+
+    let selector = selector.map(|selector| PodSelector {
+        match_labels: selector.match_labels.unwrap_or_default(),
+        match_expressions: selector.match_expressions.unwrap_or_default(),
+    });
+    Some(SelectingSpec { selector, template })
 }
 
 type Owner = (Surrounding, String);
@@ -124,9 +208,9 @@ pub struct Surroundings {
     reads_selector: bool,
     labels: HashMap<String, Value>,
     /// Selectors of Services by namespace and name.
-    services: HashMap<String, BTreeMap<String, Value>>,
+    services: HashMap<String, BTreeMap<String, Labels>>,
     /// Selectors of controllers by namespace.
-    owners: HashMap<String, HashMap<Owner, Value>>,
+    owners: HashMap<String, HashMap<Owner, PodSelector>>,
     /// The controllers that were looked up for any pod, whether or not they exist.
     sought: HashMap<String, HashSet<Owner>>,
     /// The controllers that are being deleted or whose pod template names a node, with their namespaces.
@@ -151,17 +235,17 @@ impl Surroundings {
             let (namespace, name) = (namespace.to_owned(), name.to_owned());
             Some(Affected { kind, namespace, name, selectors })
         };
-        let value = object.map(Object::to_value);
-        let selector = |value: Value| value.pointer("/spec/selector").cloned().filter(|s| !s.is_null());
+
         match kind {
             Surrounding::Namespace => {
                 let labels =
-                    value.map(|v| v.pointer("/metadata/labels").cloned().unwrap_or_else(|| json!({})));
+                    object.map(|it| it.meta().labels.iter().map(|(key, value)| (&**key, &**value)).collect());
                 let before = replace(&mut self.labels, name, labels.clone());
                 (self.reads_labels && before != labels).then(|| affected(name, Vec::new())).flatten()
             }
             Surrounding::Service => {
-                let selector = value.and_then(selector);
+                let selector =
+                    object.and_then(decode_or_warn).and_then(|Service(service)| service.spec.selector);
                 let services = self.services.entry(namespace.to_owned()).or_default();
                 let before = match &selector {
                     Some(selector) => services.insert(name.to_owned(), selector.clone()),
@@ -174,15 +258,16 @@ impl Surroundings {
                 changed.then(|| affected(namespace, before.into_iter().chain(selector).collect())).flatten()
             }
             _ => {
-                let gone = value.is_none();
+                let gone = object.is_none();
                 let owner = (kind, name.to_owned());
-                let node = value.as_ref().and_then(|v| v.pointer("/spec/template/spec/nodeName")?.as_str());
-                if node.is_some_and(|node| !node.is_empty()) || object.is_some_and(Object::is_being_deleted) {
+                let SelectingSpec { selector, template } =
+                    object.and_then(|it| controller_spec(kind, it)).unwrap_or_default();
+                if !template.spec.node_name.is_empty() || object.is_some_and(Object::is_being_deleted) {
                     self.immovable.insert((namespace.to_owned(), owner.clone()));
                 } else if !self.immovable.is_empty() {
                     self.immovable.remove(&(namespace.to_owned(), owner.clone()));
                 }
-                let selector = value.and_then(selector);
+
                 let owners = self.owners.entry(namespace.to_owned()).or_default();
                 let before = match &selector {
                     Some(selector) => owners.insert(owner.clone(), selector.clone()),
@@ -214,57 +299,38 @@ impl Surroundings {
     }
 
     /// Adds the fields that plugins read to a pod's `computed` fields.
-    pub fn complete(&mut self, pod: &mut Value) {
-        if !self.reads_labels && !self.reads_selector {
-            return;
+    pub fn complete(&mut self, object: &Object, pod: &mut Value) {
+        if self.reads_labels {
+            let labels = self.labels.get(object.namespace()).cloned().unwrap_or_else(|| json!({}));
+            add_computed(pod, [("namespaceLabels", labels)]);
         }
-        let namespace = pod.pointer("/metadata/namespace").and_then(Value::as_str).unwrap_or("").to_owned();
-        let labels =
-            self.reads_labels.then(|| self.labels.get(&namespace).cloned().unwrap_or_else(|| json!({})));
-        let selector = self.reads_selector.then(|| self.selector_of(&namespace, pod));
-        if let Some(computed) = pod.get_mut("computed").and_then(Value::as_object_mut) {
-            computed.extend(labels.map(|labels| ("namespaceLabels".to_owned(), labels)));
-            computed.extend(selector.map(|selector| ("defaultSelector".to_owned(), selector)));
+        if self.reads_selector {
+            let selector = Some(self.selector_of(object)).filter(|it| *it != PodSelector::default());
+            add_computed(pod, [("defaultSelector", json!(selector))]);
         }
     }
 
     /// The selectors of the pod's Services and of its controller in one.
     ///
     /// Source: `DefaultSelector` of `pkg/scheduler/framework/plugins/helper` of Kubernetes v1.36.
-    fn selector_of(&mut self, namespace: &str, pod: &Value) -> Value {
-        let label =
-            |key: &str| pod.pointer("/metadata/labels").and_then(|l| l.get(key)).and_then(Value::as_str);
-        let mut equal: Map<String, Value> = Map::new();
-        let mut expressions: Vec<Value> = Vec::new();
+    fn selector_of(&mut self, pod: &Object) -> PodSelector {
+        let namespace = pod.namespace();
+        let mut all = PodSelector::default();
         for selector in self.services.get(namespace).into_iter().flat_map(BTreeMap::values) {
-            if selects(selector, label) {
-                equal.extend(selector.as_object().cloned().unwrap_or_default());
+            if selects(selector, pod) {
+                all.match_labels.extend(selector.clone());
             }
         }
-        let owners = pod.pointer("/metadata/ownerReferences").and_then(Value::as_array);
-        let owner = owners.into_iter().flatten().find(|o| o.get("controller") == Some(&Value::Bool(true)));
-        let text = |owner: &Value, key: &str| owner.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
-        let owner = owner.and_then(|o| {
-            Some((Surrounding::of_owner(&text(o, "apiVersion"), &text(o, "kind"))?, text(o, "name")))
-        });
-        if let Some(owner) = owner {
-            let selector = self.owners.get(namespace).and_then(|o| o.get(&owner));
-            if owner.0 == Surrounding::ReplicationController {
-                equal.extend(selector.and_then(Value::as_object).cloned().unwrap_or_default());
-            } else if let Some(selector) = selector {
-                let labels = selector.get("matchLabels").and_then(Value::as_object);
-                equal.extend(labels.cloned().unwrap_or_default());
-                let more = selector.get("matchExpressions").and_then(Value::as_array);
-                expressions.extend(more.cloned().unwrap_or_default());
-            }
-            self.sought.entry(namespace.to_owned()).or_default().insert(owner);
+
+        let Some(owner) = pod.controller_ref() else { return all };
+        let Some(kind) = Surrounding::of_owner(&owner.api_version, &owner.kind) else { return all };
+        let owner = (kind, owner.name.to_string());
+        if let Some(selector) = self.owners.get(namespace).and_then(|owners| owners.get(&owner)).cloned() {
+            all.match_labels.extend(selector.match_labels);
+            all.match_expressions = selector.match_expressions;
         }
-        match (equal.is_empty(), expressions.is_empty()) {
-            (true, true) => Value::Null,
-            (false, true) => json!({"matchLabels": equal}),
-            (true, false) => json!({"matchExpressions": expressions}),
-            (false, false) => json!({"matchLabels": equal, "matchExpressions": expressions}),
-        }
+        self.sought.entry(namespace.to_owned()).or_default().insert(owner);
+        all
     }
 }
 
@@ -300,7 +366,7 @@ mod tests {
         let mut surroundings = Surroundings::default();
         surroundings.read(true, true);
         let mut waiting = pod();
-        surroundings.complete(&mut waiting);
+        surroundings.complete(&object(&pod()), &mut waiting);
         assert_eq!(waiting["computed"], json!({"namespaceLabels": {}, "defaultSelector": null}));
 
         let service = named("Service", "v1", &json!({"selector": {"tier": "front"}}));
@@ -318,7 +384,7 @@ mod tests {
         assert_eq!(surroundings.change(Surrounding::StatefulSet, "shop", "web", Some(&set)), None);
         assert_eq!(surroundings.change(Surrounding::ReplicaSet, "shop", "web", Some(&set)), None);
 
-        surroundings.complete(&mut waiting);
+        surroundings.complete(&object(&pod()), &mut waiting);
         let expected = json!({"matchLabels": {"app": "web", "tier": "front"},
             "matchExpressions": [{"key": "x", "operator": "Exists"}]});
         assert_eq!(waiting["computed"]["defaultSelector"], expected);
@@ -334,7 +400,7 @@ mod tests {
         assert!(affected.placed() && affected.concerns(&object(&pod())));
         assert_eq!(surroundings.change(Surrounding::Namespace, "", "shop", Some(&namespace)), None);
         let mut pod = pod();
-        surroundings.complete(&mut pod);
+        surroundings.complete(&object(&pod), &mut pod);
         assert_eq!(pod["computed"], json!({"namespaceLabels": {"team": "a"}}));
     }
 }

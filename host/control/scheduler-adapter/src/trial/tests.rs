@@ -80,7 +80,7 @@ impl Stage {
 
     fn label(&mut self, node: &str, value: &str) {
         let node_object = json!({ "metadata": { "name": node, "labels": { "x": value } } });
-        self.table.set_node(node, &NodeFacts::from_value(&node_object));
+        self.table.set_node(node, &NodeFacts::from_value(&node_object).unwrap());
     }
 
     /// Returns the feasible nodes for a pod with this label.

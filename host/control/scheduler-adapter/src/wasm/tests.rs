@@ -37,7 +37,7 @@ fn table() -> NodeTable {
     let mut table = NodeTable::new();
     for name in ["a", "b", "c"] {
         let node = json!({"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}});
-        table.set_node(name, &NodeFacts::from_value(&node));
+        table.set_node(name, &NodeFacts::from_value(&node).unwrap());
     }
     table
 }

@@ -10,11 +10,11 @@ use super::member::Member;
 use super::queues::Queues;
 use super::startup::NotStarted;
 use super::status::timestamp;
-use super::workload::{transition_time, true_condition};
 use super::{NEVER, SECOND, parse_time};
 use crate::action::Publication;
 use crate::placement::{Placer, State};
 use crate::pod::Uid;
+use crate::pod::life::PodLife;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::condition::{TERMINATION_OVERDUE, TIME_LIMIT_EXCEEDED};
@@ -22,15 +22,9 @@ use orlop_batch::{END_TIME_ANNOTATION, reason};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
-/// The default of `spec.terminationGracePeriodSeconds`.
-const DEFAULT_GRACE_SECONDS: Time = 30;
 /// How long a node may take to report that it has killed a pod.
 const REPORT_TIMEOUT: Time = 15 * SECOND;
 pub(super) const LOST_MESSAGE: &str = "A node did not report the end of a pod after its grace period.";
-
-pub(super) fn grace_seconds(pod: &Object) -> Time {
-    pod.value_at("spec.terminationGracePeriodSeconds").as_i64().unwrap_or(DEFAULT_GRACE_SECONDS)
-}
 
 /// Returns when the grace period ends of a pod that was deleted, or stopped at its time limit.
 pub(super) fn kill_time(pod: &Object) -> Option<Time> {
@@ -39,8 +33,9 @@ pub(super) fn kill_time(pod: &Object) -> Option<Time> {
     }
 
     pod.written("spec.activeDeadlineSeconds").filter(|seconds| seconds == "1")?;
-    let stopped = transition_time(true_condition(&pod.value_at("status.conditions"), TIME_LIMIT_EXCEEDED)?)?;
-    Some(stopped.saturating_add(grace_seconds(pod).saturating_mul(SECOND)))
+    let life = PodLife::of(pod)?;
+    let stopped = life.status.conditions.get_true(TIME_LIMIT_EXCEEDED)?.transition_time()?;
+    Some(stopped.saturating_add(life.grace_seconds().saturating_mul(SECOND)))
 }
 
 /// All queued pods.
@@ -87,7 +82,10 @@ impl Members {
 
     /// Whether this or an earlier leader has given a pod up.
     pub(super) fn is_lost(&self, uid: &Uid, pod: &Object) -> bool {
-        let is_marked = || true_condition(&pod.value_at("status.conditions"), TERMINATION_OVERDUE).is_some();
+        let is_marked = || {
+            PodLife::of(pod)
+                .is_some_and(|life| life.status.conditions.get_true(TERMINATION_OVERDUE).is_some())
+        };
         self.lost.contains(uid) || !self.contains(uid) && kill_time(pod).is_some() && is_marked()
     }
 
@@ -136,21 +134,20 @@ impl Members {
         now: Time,
     ) -> Option<Publication> {
         let pod = placer.pods().get(uid).filter(|pod| matches!(pod.state, State::Bound(_)))?;
-        let mut patch = if self.lost.contains(uid) {
+        let patch = if self.lost.contains(uid) {
             let condition = json!({
                 "type": TERMINATION_OVERDUE, "status": "True", "reason": reason::NODE_LOST, "message": LOST_MESSAGE,
                 "lastTransitionTime": timestamp(now),
             });
-            json!({"status": {"conditions": [condition]}})
+            json!({"metadata": {"uid": uid}, "status": {"conditions": [condition]}})
         } else {
             let group = groups.get(self.all.get(uid)?.group?).filter(|group| group.is_running())?;
             let end =
                 if group.deadline == NEVER { String::new() } else { (group.deadline / SECOND).to_string() };
             pod.object.annotation(END_TIME_ANNOTATION).filter(|written| *written != end)?;
-            json!({"metadata": {"annotations": {END_TIME_ANNOTATION: end}}})
+            json!({"metadata": {"uid": uid, "annotations": {END_TIME_ANNOTATION: end}}})
         };
 
-        patch["metadata"]["uid"] = json!(uid);
         Some(Publication::Pod { pod: pod.reference(uid), patch })
     }
 }

@@ -8,14 +8,14 @@ use super::jobs::{Job, JobTable};
 use super::queues::Block;
 use super::records::Records;
 use super::status::Outbox;
-use super::workload::outcome_of;
+use super::workload::outcome_of_job;
 use crate::action::Key;
 use crate::pod::Uid;
+use crate::pod::life::{Condition, Conditions};
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, text};
 use orlop_batch::condition::DEPENDENCIES_MET;
 use orlop_batch::{After, DEPENDENCIES_ANNOTATION, Dependency, DependencyError, JobPhase, Outcome, reason};
-use serde_json::{Value, json};
+use orlop_types::ConditionStatus;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -40,11 +40,13 @@ fn entry(dependency: &Dependency) -> String {
 }
 
 impl Dependencies {
-    pub(super) fn read(job: &Object, conditions: &Value) -> Option<Self> {
-        let condition = items(conditions).find(|it| it["type"] == DEPENDENCIES_MET).unwrap_or(&Value::Null);
-        let list = job.annotation(DEPENDENCIES_ANNOTATION).filter(|_| condition["status"] != "True")?;
+    pub(super) fn read(job: &Object, conditions: &Conditions) -> Option<Self> {
+        let condition = conditions.get(DEPENDENCIES_MET);
+        let list = job
+            .annotation(DEPENDENCIES_ANNOTATION)
+            .filter(|_| condition.is_none_or(|it| it.status != ConditionStatus::True))?;
 
-        let recorded = text(&condition["message"]).strip_prefix(SATISFIED);
+        let recorded = condition.and_then(|it| it.message.strip_prefix(SATISFIED));
         let satisfied = recorded.into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
         Some(Self { all: Dependency::parse_list(&list), satisfied })
     }
@@ -68,17 +70,22 @@ impl Dependencies {
         self.satisfied.extend(self.all.iter().flatten().filter(is_satisfied).map(entry));
     }
 
-    /// Returns the fields of the condition, if there is anything to record.
-    pub(super) fn condition(&self) -> Option<Value> {
+    /// Returns the condition, if there is anything to record.
+    pub(super) fn condition(&self) -> Option<Condition> {
         if self.all.is_ok() && self.unsatisfied().next().is_none() {
-            return Some(json!({"status": "True", "reason": DEPENDENCIES_MET}));
+            return Some(Condition::new(
+                DEPENDENCIES_MET,
+                ConditionStatus::True,
+                DEPENDENCIES_MET,
+                String::new(),
+            ));
         }
 
         let satisfied: Vec<String> =
             self.iter().map(entry).filter(|it| self.satisfied.contains(it)).collect();
         let message = format!("{SATISFIED}{}", satisfied.join(","));
         (!satisfied.is_empty())
-            .then(|| json!({"status": "False", "reason": reason::DEPENDENCY, "message": message}))
+            .then(|| Condition::new(DEPENDENCIES_MET, ConditionStatus::False, reason::DEPENDENCY, message))
     }
 }
 
@@ -138,7 +145,7 @@ impl DependencyGraph {
         }
 
         let Some(object) = object else { return change };
-        let outcome = outcome_of(&object.value_at("status.conditions"));
+        let outcome = outcome_of_job(object);
         self.known_jobs
             .insert(key.clone(), KnownJob { uid: object.uid().into(), outcome, job: job.cloned() });
         if before.is_none_or(|before| &*before.uid != object.uid() || before.outcome != outcome) {

@@ -4,14 +4,14 @@ use super::effects::Effects;
 use super::jobs::JobTable;
 use super::members::{bound_at, ended_at};
 use super::summary::Exit;
-use super::workload::{restart_count, transition_time};
+use super::workload::restart_count;
 use crate::action::Key;
 use crate::pod::Uid;
+use crate::pod::life::{PodLife, Status, Terminated};
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, number, text};
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JOB_LABEL, Outcome, REQUEUED_REASON, reason};
-use serde_json::Value;
+use orlop_types::pods::PodPhase;
 use std::collections::HashMap;
 
 /// The termination message with which a pod asks the Job controller for a requeue.
@@ -30,17 +30,17 @@ pub(super) struct EndedPod {
 }
 
 impl EndedPod {
-    fn read(pod: &Object, status: &Value) -> Option<Self> {
+    fn read(pod: &Object, status: &Status) -> Option<Self> {
         let time = ended_at(status).unwrap_or(0);
         let was_stopped = |reason: &str| {
-            let mut conditions = items(&status["conditions"]);
-            conditions.any(|it| it["reason"] == reason && transition_time(it).is_some_and(|at| at <= time))
+            let mut conditions = status.conditions.0.iter();
+            conditions.any(|it| it.reason == reason && it.transition_time().is_some_and(|at| at <= time))
         };
-        let outcome = if was_stopped(reason::TIME_LIMIT_EXCEEDED) || status["reason"] == "DeadlineExceeded" {
+        let outcome = if was_stopped(reason::TIME_LIMIT_EXCEEDED) || status.reason == "DeadlineExceeded" {
             Outcome::TimedOut
         } else if pod.is_being_deleted() {
             Outcome::Cancelled
-        } else if status["phase"] == "Succeeded" {
+        } else if status.phase == PodPhase::Succeeded {
             Outcome::Succeeded
         } else {
             Outcome::Failed
@@ -49,7 +49,7 @@ impl EndedPod {
         let has_failed = outcome != Outcome::Succeeded && !was_stopped(REQUEUED_REASON);
         // Only the pods of a Job that can be requeued have a count.
         let restart_count = restart_count(pod);
-        let has_request = failed_containers(status).any(|exit| exit["message"] == REQUEUE_MESSAGE);
+        let has_request = failed_containers(status).any(|exit| exit.message == REQUEUE_MESSAGE);
 
         Some(Self {
             uid: pod.uid().into(),
@@ -67,22 +67,20 @@ impl EndedPod {
 }
 
 /// Returns the terminated states of the containers that failed.
-fn failed_containers(status: &Value) -> impl Iterator<Item = &Value> {
-    let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
-    containers.map(|it| &it["state"]["terminated"]).filter(|exit| number(&exit["exitCode"]) != 0)
+fn failed_containers(status: &Status) -> impl Iterator<Item = &Terminated> {
+    status.terminated().filter(|exit| exit.exit_code.is_some_and(|code| code != 0))
 }
 
 /// Returns the exit of the pod's first container that failed.
-fn failed_exit(pod: &Object, status: &Value, time: Time) -> Option<Exit> {
+fn failed_exit(pod: &Object, status: &Status, time: Time) -> Option<Exit> {
     let exit = failed_containers(status).next()?;
 
     // After a reboot, a node reports 137 for the containers that it no longer finds.
-    let has_vanished = matches!(text(&exit["reason"]), "ContainerStatusUnknown" | "Unknown");
-    let is_disrupted =
-        items(&status["conditions"]).any(|it| it["type"] == "DisruptionTarget" && it["status"] == "True");
+    let has_vanished = matches!(exit.reason.as_str(), "ContainerStatusUnknown" | "Unknown");
+    let is_disrupted = status.conditions.get_true("DisruptionTarget").is_some();
     let is_own = !pod.is_being_deleted() && !is_disrupted && !has_vanished;
 
-    Some(Exit { is_own, time, code: number(&exit["exitCode"]).try_into().ok()? })
+    Some(Exit { is_own, time, code: exit.exit_code? })
 }
 
 /// The ended pods that still exist.
@@ -114,7 +112,7 @@ impl EndedPods {
         }
 
         let Some(object) = object else { return };
-        let status = object.value_at("status");
+        let Some(PodLife { spec, status, .. }) = PodLife::of(object) else { return };
         let Some(pod) = EndedPod::read(object, &status) else { return };
         if pod.is_completed {
             self.count_completed(&pod.job, 1, jobs, effects);
@@ -124,7 +122,7 @@ impl EndedPods {
             job.summary.pod_ended(&pod);
             // It may have started and ended before this scheduler saw it on its node.
             if let Some(bound) = bound_at(&status).filter(|_| pod.outcome != Outcome::Cancelled) {
-                job.summary.ran_on(text(&object.value_at("spec.nodeName")), bound);
+                job.summary.ran_on(&spec.node_name, bound);
             }
             effects.outbox.publish_job(&pod.job, false);
         }

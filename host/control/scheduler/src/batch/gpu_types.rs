@@ -8,14 +8,17 @@ use super::groups::{Group, Groups};
 use super::queues::Queues;
 use super::resources::Resources;
 use super::state::Jobs;
+use crate::decode::decode_or_warn;
 use crate::devices::WHOLE;
 use crate::placement::Placer;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, list, text};
 use orlop_apimachinery::protocol::planner::{Amounts, Capacity, Changes};
-use serde_json::Value;
+use orlop_types::core::v1::{NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm};
+use orlop_types::resources::PODS;
+use orlop_types::{kind, nullable};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// The capacity of each type. The real resource already bounds it, and a type must not become a group's dominant resource.
@@ -38,28 +41,55 @@ impl LimitedType {
     }
 }
 
+/// The fields with which a pod chooses nodes by their labels.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PodNodeChoice {
+    #[serde(deserialize_with = "nullable")]
+    spec: NodeChoice,
+}
+
+kind!(PodNodeChoice, PODS);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NodeChoice {
+    #[serde(deserialize_with = "nullable")]
+    node_selector: Labels,
+    #[serde(deserialize_with = "nullable")]
+    affinity: Affinity,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Affinity {
+    #[serde(deserialize_with = "nullable")]
+    node_affinity: NodeAffinity,
+}
+
 /// Returns the labels that a pod's node selector and node affinity require of every node.
 pub(super) fn required_labels(pod: &Object) -> Labels {
-    let affinity = pod.value_at("spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution");
-    let in_all_terms =
-        items(&affinity["nodeSelectorTerms"]).map(labels_of_term).reduce(|mut common, term| {
-            common.retain(|key, value| term.get(key) == Some(value));
-            common
-        });
+    let Some(PodNodeChoice { spec }) = decode_or_warn(pod) else { return Labels::new() };
+
+    let required = spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution;
+    let terms = required.into_iter().flat_map(|selector| selector.node_selector_terms);
+    let in_all_terms = terms.map(labels_of_term).reduce(|mut common, term| {
+        common.retain(|key, value| term.get(key) == Some(value));
+        common
+    });
 
     let mut labels = in_all_terms.unwrap_or_default();
-    for (key, value) in pod.value_at("spec.nodeSelector").as_object().into_iter().flatten() {
-        labels.insert(key.clone(), text(value).to_owned());
-    }
+    labels.extend(spec.node_selector);
     labels
 }
 
-fn labels_of_term(term: &Value) -> Labels {
-    let label = |expression: &Value| match (text(&expression["operator"]), list(&expression["values"])) {
-        ("In", [value]) => Some((text(&expression["key"]).to_owned(), text(value).to_owned())),
-        _ => None,
-    };
-    items(&term["matchExpressions"]).filter_map(label).collect()
+fn labels_of_term(term: NodeSelectorTerm) -> Labels {
+    let label =
+        |NodeSelectorRequirement { key, operator, values }| match (operator.as_str(), values.as_deref()) {
+            ("In", Some([value])) => Some((key, value.clone())),
+            _ => None,
+        };
+    term.match_expressions.into_iter().flatten().filter_map(label).collect()
 }
 
 /// What the counts are computed from.

@@ -7,7 +7,7 @@ use super::lifecycle::{JobRecord, read_job};
 use super::parse_time;
 use super::state::Jobs;
 use super::summary::Summary;
-use super::workload::{Workload, restart_count, transition_time};
+use super::workload::{Workload, restart_count};
 use crate::action::Key;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::{HOUR, Time};
@@ -106,11 +106,11 @@ impl Jobs {
 
     fn set_workload(&mut self, key: &Key, name: &Key, object: &Object, submission: Submission, now: Time) {
         self.refresh_queues();
-        let mut workload = Workload::read(object, &submission);
+        let Some(mut workload) = Workload::read(object, &submission) else { return };
         if let Some(finished) = workload.final_condition().filter(|_| !self.jobs.all.contains_key(key)) {
             let window = self.admission.queues.retention(&submission.queue).unwrap_or(0).min(MAX_UNOBSERVED);
             if self.jobs.records.spec(key).is_some()
-                || transition_time(finished).is_none_or(|at| at + window <= now)
+                || finished.transition_time().is_none_or(|at| at + window <= now)
             {
                 return;
             }

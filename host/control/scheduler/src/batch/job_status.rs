@@ -12,7 +12,6 @@ use super::{UNKNOWN, span};
 use crate::action::Key;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
-use orlop_apimachinery::json::text;
 use orlop_apimachinery::protocol::planner::{Amounts, CANNOT_FIT, Time, UNQUEUED_PODS};
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::resources::ResourceList;
@@ -218,7 +217,7 @@ fn describe_end(job: &Job, end: Time, status: &mut JobStatus) {
             (reason::TIME_LIMIT_EXCEEDED, "The job, or one of its tasks, exceeded the time limit.")
         }
         (Outcome::Failed, Some(failed)) if status.reason != reason::NODE_LOST => {
-            (text(&failed["reason"]), text(&failed["message"]))
+            (failed.reason.as_str(), failed.message.as_str())
         }
         _ => return,
     };

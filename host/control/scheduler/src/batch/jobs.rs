@@ -6,7 +6,7 @@ use super::lifecycle::JobRecord;
 use super::quotas::QuotaState;
 use super::records::Records;
 use super::summary::Summary;
-use super::workload::{Workload, transition_time};
+use super::workload::Workload;
 use crate::action::Key;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobSpec, MAX_GANG_SIZE, Submission};
@@ -83,7 +83,7 @@ impl Job {
     /// Returns when it ended, if it is finished.
     pub(super) fn end_time(&self) -> Option<Time> {
         let noticed = self.record.finished()?;
-        let reported = self.owner().and_then(|owner| transition_time(owner.final_condition()?));
+        let reported = self.owner().and_then(|owner| owner.final_condition()?.transition_time());
         (!self.is_active()).then_some(reported.unwrap_or(noticed))
     }
 }

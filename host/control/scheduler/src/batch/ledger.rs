@@ -10,6 +10,7 @@ use jiff::{Timestamp, civil::Date};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::{self, Amounts, DAY, HOUR, Time};
 use orlop_batch::{QueueUsage, UsageDay, UsageRecord, unit};
+use orlop_types::Kind;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -82,7 +83,7 @@ impl Ledger {
         if self.names.contains_key(name) {
             return None;
         }
-        let parsed = object.parse::<QueueUsage>();
+        let parsed = QueueUsage::from_json(&object.unmanaged_bytes());
         let record =
             parsed.inspect_err(|error| tracing::warn!(name, %error, "cannot read a QueueUsage")).ok()?.usage;
         let key = (record.queue, record.user);

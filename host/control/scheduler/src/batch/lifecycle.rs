@@ -3,6 +3,7 @@
 use super::SECOND;
 use super::effects::{Effects, Timer};
 use crate::action::{Key, Publication};
+use crate::decode::decode_or_warn;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobStatus, QueuedJob};
@@ -30,8 +31,7 @@ enum JobState {
 
 /// Keeps the hold of a job that cannot be decoded. Its status is rebuilt from the pods.
 pub(super) fn read_job(object: &Object) -> QueuedJob {
-    object.parse().unwrap_or_else(|error| {
-        tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot read a QueuedJob");
+    decode_or_warn(object).unwrap_or_else(|| {
         let mut job = QueuedJob::default();
         job.spec.hold = object.written("spec.hold").is_some_and(|hold| *hold != *b"false");
         job.spec.time_limit = object.value_at("spec.timeLimit").as_str().and_then(|limit| limit.parse().ok());

@@ -6,17 +6,16 @@ use super::gpu_types::{Labels, required_labels};
 use super::member::Member;
 use super::resources::devices;
 use super::summary::add_hours;
-use super::workload::{transition_time, true_condition};
 use super::{Aborted, Batch, parse_time};
 use crate::action::Key;
 use crate::placement::{Binder, Placer, State};
 use crate::pod::Uid;
+use crate::pod::life::{PodLife, Status};
+use jiff::Timestamp;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::condition::TERMINATION_OVERDUE;
 use orlop_batch::{Hours, JOB_LABEL, Submission};
-use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,26 +24,20 @@ use std::time::Instant;
 const REQUEUE_TIME_ANNOTATION: &str = "orlop.dev/requeue-time";
 
 /// Returns when a pod got its node.
-pub(super) fn bound_at(status: &Value) -> Option<Time> {
-    let is_it = |it: &&Value| it["type"] == "PodScheduled" && it["status"] == "True";
-    let condition = items(&status["conditions"]).find(is_it);
-    condition
-        .and_then(|it| parse_time(text(&it["lastTransitionTime"])))
-        .or_else(|| parse_time(text(&status["startTime"])))
+pub(super) fn bound_at(status: &Status) -> Option<Time> {
+    let scheduled = status.conditions.get_true("PodScheduled").and_then(|it| it.last_transition_time);
+    scheduled.or(status.start_time).map(Timestamp::as_millisecond)
 }
 
 /// Returns when a pod ended, or was given up.
-pub(super) fn ended_at(status: &Value) -> Option<Time> {
-    if let Some(lost) = true_condition(&status["conditions"], TERMINATION_OVERDUE) {
-        return transition_time(lost);
+pub(super) fn ended_at(status: &Status) -> Option<Time> {
+    if let Some(lost) = status.conditions.get_true(TERMINATION_OVERDUE) {
+        return lost.transition_time();
     }
 
-    let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
-    let finished =
-        containers.filter_map(|it| parse_time(text(&it["state"]["terminated"]["finishedAt"]))).max();
-    finished.or_else(|| {
-        items(&status["conditions"]).filter_map(|it| parse_time(text(&it["lastTransitionTime"]))).max()
-    })
+    let finished = status.terminated().filter_map(|exit| exit.finished_at).max();
+    let last_change = || status.conditions.0.iter().filter_map(|it| it.last_transition_time).max();
+    finished.or_else(last_change).map(Timestamp::as_millisecond)
 }
 
 impl Batch {
@@ -80,7 +73,7 @@ impl Batch {
                 continue;
             }
 
-            let status = pod.value_at("status");
+            let Some(PodLife { status, .. }) = PodLife::of(pod) else { continue };
             if let (Ok(Some((job, submission))), Some(from), Some(to)) =
                 (Submission::of(pod), bound_at(&status), ended_at(&status))
             {
@@ -137,7 +130,8 @@ impl Batch {
         self.jobs.shared_claims.count_devices(placer, uid, &mut requests, &mut self.jobs.resources);
 
         let pod = placer.pods().get(uid)?;
-        let since = || bound_at(&pod.object.value_at("status")).unwrap_or(time).min(time);
+        let since =
+            || PodLife::of(&pod.object).and_then(|life| bound_at(&life.status)).unwrap_or(time).min(time);
         let awaits_device = !is_placed && devices(&requests).next().is_some();
         let node_labels = if awaits_device { required_labels(&pod.object) } else { Labels::new() };
 

@@ -10,6 +10,7 @@ use orlop_batch::{
     BatchQueue, DEFAULT_RETENTION, GPU_TYPE_PREFIX, GpuType, JobPhase, Period, QueueReason, QueueSpec,
     QueueStatus, Span, Submission, reason,
 };
+use orlop_types::Kind;
 use std::collections::BTreeMap;
 use std::ops::RangeFrom;
 
@@ -53,13 +54,14 @@ impl Queues {
             self.is_stale |= self.all.remove(name).is_some();
             return;
         };
-        let (BatchQueue { spec, status: stored, .. }, converted) = match object.parse::<BatchQueue>() {
-            Ok(queue) => {
-                let converted = convert(name, &queue.spec, resources);
-                (queue, converted)
-            }
-            Err(error) => (BatchQueue::default(), Err(error.to_string())),
-        };
+        let (BatchQueue { spec, status: stored, .. }, converted) =
+            match BatchQueue::from_json(&object.unmanaged_bytes()) {
+                Ok(queue) => {
+                    let converted = convert(name, &queue.spec, resources);
+                    (queue, converted)
+                }
+                Err(error) => (BatchQueue::default(), Err(error.to_string())),
+            };
         let before = self.all.remove(name).filter(|it| it.spec == spec && it.converted == converted);
         self.is_stale |= before.is_none();
         let (path, limits) =

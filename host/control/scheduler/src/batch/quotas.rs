@@ -10,11 +10,15 @@ use super::jobs::{Job, JobTable};
 use super::queues::Block;
 use super::{SECOND, retry_delay};
 use crate::action::Key;
+use crate::decode::decode_or_warn;
+use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::{CANNOT_FIT, Time, UNQUEUED_PODS};
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::resources::ResourceList;
-use orlop_apimachinery::{Object, resources};
 use orlop_batch::{JobPhase, reason};
+use orlop_types::HasStatus;
+use orlop_types::core::v1::ResourceQuota;
+use orlop_types::rules::resource_list;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -60,10 +64,10 @@ impl Quotas {
         now: Time,
     ) {
         let quotas = self.all.entry(namespace.clone()).or_default();
-        match object.map(|object| object.value_at("status")) {
-            Some(status) => {
-                let list = |field| resources::list(status.get(field));
-                quotas.insert(name, Quota { hard: list("hard"), used: list("used") })
+        match object.and_then(decode_or_warn::<ResourceQuota>) {
+            Some(quota) => {
+                let hard = resource_list(quota.status().hard.as_ref());
+                quotas.insert(name, Quota { hard, used: resource_list(quota.status().used.as_ref()) })
             }
             None => quotas.remove(&name),
         };

@@ -2,6 +2,7 @@
 
 use super::NEVER;
 use crate::class::put_bit;
+use crate::decode::decode_or_warn;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
 use orlop_apimachinery::Object;
@@ -65,11 +66,7 @@ impl Reservations {
         (self.is_stale, self.has_nodes) = (true, false);
         self.all.remove(name);
         let Some(object) = object else { return };
-        let Ok(AdvanceReservation { spec, .. }) = object.parse().inspect_err(|error| {
-            tracing::warn!(name, %error, "ignoring an AdvanceReservation that cannot be parsed");
-        }) else {
-            return;
-        };
+        let Some(AdvanceReservation { spec, .. }) = decode_or_warn(object) else { return };
         let reservation = Reservation {
             selector: Selector::from_label_selector(&spec.node_selector)
                 .unwrap_or_else(|_| Selector::nothing()),

@@ -7,12 +7,13 @@ use super::bound::Members;
 use super::groups::Groups;
 use super::jobs::Job;
 use super::queues::Block;
-use super::{parse_time, span};
+use super::span;
+use crate::pod::life::{ContainerStatus, PodLife, Waiting};
+use jiff::Timestamp;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobPhase, reason};
-use serde_json::Value;
+use serde_json::json;
 use std::sync::Arc;
 
 const MAX_DOUBLINGS: u32 = 6;
@@ -29,44 +30,40 @@ pub(super) struct NotStarted {
 
 impl NotStarted {
     pub(super) fn of(pod: &Object, bound: Time) -> Option<Self> {
+        // Most updates are of running pods, which need not be parsed.
         pod.written("status.phase").filter(|phase| phase == "\"Pending\"")?;
-        let status = pod.value_at("status");
-        let containers =
-            || items(&status["initContainerStatuses"]).chain(items(&status["containerStatuses"]));
-        let in_state = |state| containers().filter(move |it| it["state"].get::<&str>(state).is_some());
+        let life = PodLife::of(pod)?;
+        let containers = || life.status.init_container_statuses.iter().chain(&life.status.container_statuses);
 
-        let is_failing = |container: &&Value| {
-            !matches!(
-                text(&container["state"]["waiting"]["reason"]),
-                "" | "ContainerCreating" | "PodInitializing"
-            )
+        let is_error = |waiting: &Waiting| {
+            !matches!(waiting.reason.as_str(), "" | "ContainerCreating" | "PodInitializing")
         };
-        let failing = containers().find(is_failing);
-        if failing.is_none() && is_initializing(pod, &status) {
+        let failing = containers().find(|it| it.state.waiting.as_ref().is_some_and(is_error));
+        if failing.is_none() && is_initializing(&life) {
             return None;
         }
 
         let name = pod.name();
-        let probed = in_state("running").find(|it| it["started"] == false);
-        let mut message = match failing.or(probed).or(in_state("waiting").next()) {
-            Some(container) if container["state"]["running"].is_object() => {
-                format!(
-                    "The container {} of the pod {name:?} has not passed its startup probe.",
-                    container["name"]
-                )
+        let probed = containers().find(|it| it.state.running.is_some() && it.started == Some(false));
+        let waiting = containers().find(|it| it.state.waiting.is_some());
+        let mut message = match failing.or(probed).or(waiting).map(|it| (json!(it.name), &it.state)) {
+            Some((container, state)) if state.running.is_some() => {
+                format!("The container {container} of the pod {name:?} has not passed its startup probe.")
             }
-            Some(container) => {
-                let waiting = &container["state"]["waiting"];
-                let cause = format!("{}: {}", text(&waiting["reason"]), text(&waiting["message"]));
-                let cause = cause.trim_end_matches([':', ' ', '.']);
-                format!("The container {} of the pod {name:?} has not started: {cause}.", container["name"])
+            Some((container, state)) => {
+                let cause = state.waiting.as_ref().map(|it| format!("{}: {}", it.reason, it.message));
+                let cause = cause.as_deref().unwrap_or_default().trim_end_matches([':', ' ', '.']);
+                format!("The container {container} of the pod {name:?} has not started: {cause}.")
             }
             None => format!("The pod {name:?} has not started: its node has not reported any container."),
         };
         super::pass::clip(&mut message);
 
-        let succeeded = containers().map(|it| &it["state"]["terminated"]).filter(|it| it["exitCode"] == 0);
-        let since = succeeded.filter_map(|it| parse_time(text(&it["finishedAt"]))).fold(bound, Time::max);
+        let succeeded = life.status.terminated().filter(|exit| exit.exit_code == Some(0));
+        let since = succeeded
+            .filter_map(|exit| exit.finished_at)
+            .map(Timestamp::as_millisecond)
+            .fold(bound, Time::max);
 
         // One failure after a long run is not a timeout. Only the last run is excused, so a crash loop still is one.
         let excused = containers().filter_map(interrupted_run_time).fold(0, Time::max);
@@ -86,26 +83,27 @@ impl NotStarted {
 }
 
 /// Whether an init container runs. A sidecar does not count, because it also runs while the pod is stuck.
-fn is_initializing(pod: &Object, status: &Value) -> bool {
-    let specs = pod.value_at("spec.initContainers");
-    let is_sidecar =
-        |name: &Value| items(&specs).any(|it| it["name"] == *name && it["restartPolicy"] == "Always");
-
-    items(&status["initContainerStatuses"])
-        .any(|it| it["state"]["running"].is_object() && !is_sidecar(&it["name"]))
+fn is_initializing(pod: &PodLife) -> bool {
+    let is_sidecar = |name: &str| {
+        pod.spec
+            .init_containers
+            .iter()
+            .any(|it| it.name == name && it.restart_policy.as_deref() == Some("Always"))
+    };
+    pod.status.init_container_statuses.iter().any(|it| it.state.running.is_some() && !is_sidecar(&it.name))
 }
 
 /// Returns how long a container last ran, unless it has succeeded.
-fn interrupted_run_time(container: &Value) -> Option<Time> {
-    let run = match container["state"].get("terminated") {
-        Some(run) if run["exitCode"] == 0 => return None,
+fn interrupted_run_time(container: &ContainerStatus) -> Option<Time> {
+    let run = match &container.state.terminated {
+        Some(run) if run.exit_code == Some(0) => return None,
         Some(run) => run,
-        None => &container["lastState"]["terminated"],
+        None => container.last_state.terminated.as_ref()?,
     };
 
     // A container that could not be started can have 1970 as its start.
-    let started = parse_time(text(&run["startedAt"])).filter(|time| *time > 0)?;
-    Some(parse_time(text(&run["finishedAt"]))? - started)
+    let started = Some(run.started_at?.as_millisecond()).filter(|time| *time > 0)?;
+    Some(run.finished_at?.as_millisecond() - started)
 }
 
 /// Returns which container of a job has not started, preferring one with an error.

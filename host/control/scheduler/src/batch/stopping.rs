@@ -1,6 +1,6 @@
 //! Aborts the start of a gang, and stops groups as a whole.
 
-use super::bound::{grace_seconds, kill_time};
+use super::bound::kill_time;
 use super::effects::Timer;
 use super::grouping::COMPLETION_TIMEOUT;
 use super::groups::GroupState;
@@ -9,6 +9,7 @@ use super::{Batch, SECOND};
 use crate::action::{Action, MAX_GRACE_SECONDS, Termination};
 use crate::placement::{Binder, Placer};
 use crate::pod::Uid;
+use crate::pod::life::PodLife;
 use orlop_apimachinery::protocol::planner::GroupId;
 use orlop_batch::Span;
 use std::sync::Arc;
@@ -175,12 +176,13 @@ impl Batch {
         let mut grace = 0;
         for uid in group.members.values() {
             let Some(pod) = placer.pods().get(uid) else { continue };
-            grace = grace.max(grace_seconds(&pod.object));
+            // A pod that cannot be read is stopped all the same, with the default grace period.
+            let life = PodLife::of(&pod.object).unwrap_or_default();
+            grace = grace.max(life.grace_seconds());
 
             let is_stopping = pod.evicting && kill_time(&pod.object).is_some();
-            let deletion_grace = pod.object.value_at("metadata.deletionGracePeriodSeconds").as_i64();
-            let is_too_slow =
-                deletion_grace.unwrap_or_else(|| grace_seconds(&pod.object)) > MAX_GRACE_SECONDS;
+            let deletion_grace = life.metadata.deletion_grace_period_seconds;
+            let is_too_slow = deletion_grace.unwrap_or(life.grace_seconds()) > MAX_GRACE_SECONDS;
             let is_overdue = is_stopping && is_too_slow && !group.is_running() && group.deadline <= time;
             if is_stopping && !is_overdue {
                 continue;

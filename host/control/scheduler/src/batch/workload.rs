@@ -3,11 +3,11 @@
 //! It is called a workload here, because a job of the queue can consist of several Jobs, or of none.
 
 use super::dependencies::Dependencies;
-use super::parse_time;
 use super::queues::Block;
 use super::status::timestamp;
+use crate::decode::decode_or_warn;
+use crate::pod::life::{Condition, Conditions};
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{flag, items, list, number, text};
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_apimachinery::resources::{ResourceList, pod_limits, pod_requests};
 use orlop_batch::condition::{
@@ -16,16 +16,100 @@ use orlop_batch::condition::{
 use orlop_batch::{
     JobProgress, Outcome, PodCounts, RESTART_COUNT_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION,
 };
+use orlop_types::resources::JOBS;
+use orlop_types::{ConditionStatus, kind, nullable};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
-/// Returns the condition of this type if it is true.
-pub(super) fn true_condition<'v>(conditions: &'v Value, kind: &str) -> Option<&'v Value> {
-    items(conditions).find(|it| it["type"] == kind && it["status"] == "True")
+/// What is read of every Job, queued or not.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct AnyJob {
+    #[serde(deserialize_with = "nullable")]
+    status: JobStatus,
 }
 
-/// Returns the `lastTransitionTime` of a condition.
-pub(super) fn transition_time(condition: &Value) -> Option<Time> {
-    parse_time(text(&condition["lastTransitionTime"]))
+kind!(AnyJob, JOBS);
+
+/// What is read of a queued Job.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct JobView {
+    #[serde(deserialize_with = "nullable")]
+    spec: JobSpec,
+    #[serde(deserialize_with = "nullable")]
+    status: JobStatus,
+}
+
+kind!(JobView, JOBS);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct JobSpec {
+    parallelism: Option<i64>,
+    completions: Option<i64>,
+    #[serde(deserialize_with = "nullable")]
+    suspend: bool,
+    #[serde(deserialize_with = "nullable")]
+    template: Template,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Template {
+    #[serde(deserialize_with = "nullable")]
+    metadata: TemplateMetadata,
+    /// It is passed to the rules by which the API server computes a pod's quota usage.
+    spec: Value,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TemplateMetadata {
+    #[serde(deserialize_with = "nullable")]
+    annotations: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct JobStatus {
+    #[serde(deserialize_with = "nullable")]
+    conditions: Conditions,
+    #[serde(deserialize_with = "nullable")]
+    active: i64,
+    #[serde(deserialize_with = "nullable")]
+    succeeded: i64,
+    #[serde(deserialize_with = "nullable")]
+    failed: i64,
+    failed_indexes: Option<String>,
+    #[serde(deserialize_with = "nullable")]
+    uncounted_terminated_pods: UncountedPods,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct UncountedPods {
+    #[serde(deserialize_with = "nullable")]
+    succeeded: Vec<IgnoredAny>,
+}
+
+impl JobStatus {
+    fn progress(&self) -> JobProgress<'_> {
+        JobProgress {
+            active: self.active,
+            succeeded: self.succeeded,
+            uncounted: self.uncounted_terminated_pods.succeeded.len(),
+            failed_indexes: self.failed_indexes.as_deref(),
+            timeout_message: self.conditions.get(TIME_LIMIT_EXCEEDED).map(|it| it.message.as_str()),
+        }
+    }
+}
+
+/// Returns how a Job has finished.
+pub(super) fn outcome_of_job(job: &Object) -> Option<Outcome> {
+    outcome_of(&decode_or_warn::<AnyJob>(job)?.status.conditions)
 }
 
 /// Returns the number of earlier attempts of a Job or a pod, if the Job controller counts them.
@@ -34,20 +118,20 @@ pub(super) fn restart_count(object: &Object) -> Option<u32> {
 }
 
 /// Returns how a Job with these conditions has finished.
-pub(super) fn outcome_of(conditions: &Value) -> Option<Outcome> {
-    if true_condition(conditions, "Complete").is_some() {
+fn outcome_of(conditions: &Conditions) -> Option<Outcome> {
+    if conditions.get_true("Complete").is_some() {
         return Some(Outcome::Succeeded);
     }
 
-    let is_timed_out = true_condition(conditions, "Failed")?["reason"] == "DeadlineExceeded"
-        || true_condition(conditions, TIME_LIMIT_EXCEEDED).is_some();
+    let is_timed_out = conditions.get_true("Failed")?.reason == "DeadlineExceeded"
+        || conditions.get_true(TIME_LIMIT_EXCEEDED).is_some();
     Some(if is_timed_out { Outcome::TimedOut } else { Outcome::Failed })
 }
 
 /// See the module.
 pub(super) struct Workload {
     resource_version: u64,
-    conditions: Value,
+    conditions: Conditions,
     /// Whether it is the whole job, and not a part of a JobSet or a pod group.
     pub(super) is_owner: bool,
     pub(super) is_suspended: bool,
@@ -74,66 +158,63 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    pub(super) fn read(job: &Object, submission: &Submission) -> Self {
-        let spec = job.value_at("spec");
-        let status = job.value_at("status");
-        let conditions = &status["conditions"];
-        let template = &spec["template"];
+    pub(super) fn read(job: &Object, submission: &Submission) -> Option<Self> {
+        let JobView { spec, status } = decode_or_warn(job)?;
+        let conditions = &status.conditions;
+        let template = &spec.template;
 
-        let counts = PodCounts::of(&spec);
+        let counts = PodCounts::new(spec.parallelism, spec.completions);
         let outcome = outcome_of(conditions);
         let is_ending = outcome.is_some()
             || job.is_being_deleted()
-            || ["FailureTarget", "SuccessCriteriaMet"]
-                .iter()
-                .any(|it| true_condition(conditions, it).is_some());
+            || ["FailureTarget", "SuccessCriteriaMet"].iter().any(|it| conditions.get_true(it).is_some());
 
         let is_owner = submission.owner.uid == job.uid();
         // Admission rejects an invalid limit, and stamps a changed one.
-        let is_in_template = template["metadata"]["annotations"][TIME_LIMIT_ANNOTATION].is_string();
+        let is_in_template = template.metadata.annotations.contains_key(TIME_LIMIT_ANNOTATION);
         let time_limit = job.annotation(TIME_LIMIT_ANNOTATION).and_then(|limit| limit.parse().ok());
         let time_limit =
             time_limit.filter(|_| is_owner && (!is_in_template || time_limit == submission.time_limit));
-        let rejected = true_condition(conditions, PODS_REJECTED).filter(|_| !is_ending);
+        let rejected = conditions.get_true(PODS_REJECTED).filter(|_| !is_ending);
 
-        Self {
+        Some(Self {
             resource_version: job.meta().resource_version,
             conditions: conditions.clone(),
             is_owner,
-            is_suspended: flag(&spec["suspend"]) && !is_ending,
+            is_suspended: spec.suspend && !is_ending,
             outcome,
             is_ending,
             initial: counts.initial().try_into().unwrap_or(0),
             remaining: if is_ending {
                 0
             } else {
-                counts.remaining(JobProgress::of(&status)).try_into().unwrap_or(0)
+                counts.remaining(status.progress()).try_into().unwrap_or(0)
             },
-            succeeded: number(&status["succeeded"]).try_into().unwrap_or(0),
-            failed: number(&status["failed"]).try_into().unwrap_or(0),
+            succeeded: status.succeeded.try_into().unwrap_or(0),
+            failed: status.failed.try_into().unwrap_or(0),
             time_limit,
-            requests: pod_requests(&template["spec"]),
-            limits: pod_limits(&template["spec"]),
+            requests: pod_requests(&template.spec),
+            limits: pod_limits(&template.spec),
             dependencies: Dependencies::read(job, conditions).filter(|_| !is_ending),
-            shortage: rejected.and_then(|it| QuotaShortage::parse(text(&it["message"]))),
+            shortage: rejected.and_then(|it| QuotaShortage::parse(&it.message)),
             should_retry: false,
             is_patched: false,
-        }
+        })
     }
 
     /// Returns the condition with which it has finished.
-    pub(super) fn final_condition(&self) -> Option<&Value> {
-        ["Complete", "Failed"].iter().find_map(|kind| true_condition(&self.conditions, kind))
+    pub(super) fn final_condition(&self) -> Option<&Condition> {
+        ["Complete", "Failed"].iter().find_map(|kind| self.conditions.get_true(kind))
     }
 
     /// Returns why the API server rejected its last pod.
     pub(super) fn rejection(&self) -> Option<&str> {
-        true_condition(&self.conditions, PODS_REJECTED).map(|it| text(&it["message"]))
+        self.conditions.get_true(PODS_REJECTED).map(|it| it.message.as_str())
     }
 
     /// Whether its controller has been told to delete the waiting pods.
     pub(super) fn is_withheld(&self) -> bool {
-        !self.is_ending && true_condition(&self.conditions, PODS_WITHHELD).is_some()
+        !self.is_ending && self.conditions.get_true(PODS_WITHHELD).is_some()
     }
 
     /// Returns the least that one pod needs of a resource of a ResourceQuota, in thousandths.
@@ -154,9 +235,9 @@ impl Workload {
             return None;
         }
 
-        let mut conditions = list(&self.conditions).to_vec();
-        let withheld =
-            withheld.map(|it| json!({"status": "True", "reason": it.reason, "message": it.message}));
+        let mut conditions = self.conditions.clone();
+        let withheld = withheld
+            .map(|it| Condition::new(PODS_WITHHELD, ConditionStatus::True, it.reason, it.message.clone()));
         set_condition(&mut conditions, PODS_WITHHELD, withheld, now);
         if self.should_retry {
             set_condition(&mut conditions, PODS_REJECTED, None, now);
@@ -165,23 +246,22 @@ impl Workload {
             set_condition(&mut conditions, DEPENDENCIES_MET, dependencies.condition(), now);
         }
 
-        self.is_patched = conditions != list(&self.conditions);
+        self.is_patched = conditions != self.conditions;
         let metadata = json!({"resourceVersion": self.resource_version.to_string()});
         self.is_patched.then(|| json!({"metadata": metadata, "status": {"conditions": conditions}}))
     }
 }
 
-fn set_condition(conditions: &mut Vec<Value>, kind: &str, wanted: Option<Value>, now: Time) {
-    if let Some((known, wanted)) = conditions.iter().find(|it| it["type"] == kind).zip(wanted.as_ref())
-        && ["status", "reason", "message"].iter().all(|field| text(&known[field]) == text(&wanted[field]))
+fn set_condition(conditions: &mut Conditions, kind: &str, wanted: Option<Condition>, now: Time) {
+    if let Some((known, wanted)) = conditions.get(kind).zip(wanted.as_ref())
+        && (&known.status, &known.reason, &known.message) == (&wanted.status, &wanted.reason, &wanted.message)
     {
         return;
     }
 
-    conditions.retain(|it| it["type"] != kind);
+    conditions.0.retain(|it| it.r#type != kind);
     if let Some(mut wanted) = wanted {
-        wanted["type"] = kind.into();
-        wanted["lastTransitionTime"] = json!(timestamp(now));
-        conditions.push(wanted);
+        wanted.last_transition_time = timestamp(now);
+        conditions.0.push(wanted);
     }
 }

@@ -326,9 +326,10 @@ mod tests {
         let claim = json!({"metadata": {"name": "c"}, "spec": {"devices": {"requests": [request]}}});
         devices.set_claim(("ns".into(), "c".into()), Some(&Object::from_value(&claim).unwrap()));
 
-        let mut pod = json!({"metadata": {"namespace": "ns", "name": "p", "uid": "p"},
-            "computed": {"resourceClaims": [{"name": "c"}]}});
-        devices.complete(&Object::from_value(&pod).unwrap(), &mut pod);
+        let pod = json!({"metadata": {"namespace": "ns", "name": "p", "uid": "p"},
+            "spec": {"resourceClaims": [{"name": "gpu", "resourceClaimName": "c"}]}});
+        devices
+            .complete(&Object::from_value(&pod).unwrap(), &mut crate::pod::PodFacts::from_value(pod.clone()));
         let requests =
             devices.requests(&Object::from_value(&pod).unwrap(), false, &NodeTable::new(), |_| false);
         assert_eq!(requests.shared[0].1, [("x.io/gpu".to_owned(), 32 * WHOLE)].into());

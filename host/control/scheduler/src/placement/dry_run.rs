@@ -36,7 +36,7 @@ impl Placer {
 
         let pods = self.references.iter().map(|object| {
             let mut pod = PodFacts::from_value(self.unread.parse(object)).value;
-            self.surroundings.complete(&mut pod);
+            self.surroundings.complete(object, &mut pod);
             unplaced(pod)
         });
         self.table.set_reference_pods(pods.collect());

@@ -6,6 +6,7 @@ use crate::disruption::Budgets;
 use crate::error::Failed;
 use crate::framework::{EventSet, PluginError, PodDependency, Proposal, Reason, SchedulerPlugin};
 use crate::pod::Uid;
+use crate::pod::relations::Relations;
 use crate::profile::{CallError, ClassDef, FilterResult, PodCalls, Profile, Row};
 use crate::table::{NodeTable, PodChange, Slot};
 use std::sync::Arc;
@@ -31,6 +32,10 @@ impl PodClass {
     /// The fields that the plugins read.
     pub(crate) fn pod(&self) -> &serde_json::Value {
         self.def.pod()
+    }
+
+    pub(crate) fn relations(&self) -> &Relations {
+        self.def.relations()
     }
 
     /// Whether a plugin allocates devices for such pods.

@@ -7,7 +7,6 @@ use crate::decisions::{
 use crate::error::Failed;
 use crate::pod::Uid;
 use crate::table::Slot;
-use serde_json::Value;
 use std::time::Instant;
 
 impl Placer {
@@ -98,9 +97,7 @@ impl Placer {
     pub(crate) fn replay(&mut self, question: &Question, now: Instant) -> Result<Verdicts, ExplainError> {
         let object = self.pods.get(question.uid.as_str()).ok_or(ExplainError::UnknownPod)?.object.clone();
         let mut facts = self.facts(&object);
-        if let Some(spec) = facts.value.get_mut("spec").and_then(Value::as_object_mut) {
-            spec.remove("nodeName");
-        }
+        facts.hide_node();
 
         let reads_usage = self.reads_usage();
         let Self { profiles, table, pods, .. } = self;

@@ -5,7 +5,6 @@ use crate::class::bit;
 use crate::decisions::ExplainError;
 use crate::pod::Uid;
 use crate::table::Slot;
-use serde_json::Value;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -29,9 +28,7 @@ impl Placer {
     fn class_without_node(&mut self, uid: &Uid) -> Result<PodClass, ExplainError> {
         let object = self.pods.get(uid).ok_or(ExplainError::UnknownPod)?.object.clone();
         let mut facts = self.facts(&object);
-        if let Some(spec) = facts.value.get_mut("spec").and_then(Value::as_object_mut) {
-            spec.remove("nodeName");
-        }
+        facts.hide_node();
 
         let profile = self.profiles.iter().position(|profile| profile.name == facts.scheduler);
         let class = profile.and_then(|profile| self.plugins().define(profile, &facts.value));

@@ -1,6 +1,7 @@
 //! Applies the changes of nodes, and of the other objects that affect pods.
 
 use super::{Placer, State};
+use crate::decode::decode_or_warn;
 use crate::framework::EventSet;
 use crate::pod::Uid;
 use crate::profile::Profile;
@@ -12,8 +13,9 @@ use std::collections::BTreeMap;
 impl Placer {
     /// Records that a node was added, updated or deleted, and returns the resulting events.
     pub(crate) fn node(&mut self, name: &str, object: Option<&Object>) -> EventSet {
-        let events = match object {
-            Some(object) => self.table.set_node(name, &NodeFacts::from_value(&object.to_unmanaged_value())),
+        // No pod is placed on a node that cannot be read.
+        let events = match object.and_then(decode_or_warn::<NodeFacts>) {
+            Some(facts) => self.table.set_node(name, &facts),
             None => {
                 self.table.remove_node(name);
                 EventSet::NODE_DELETE

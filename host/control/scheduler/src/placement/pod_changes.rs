@@ -24,8 +24,8 @@ impl Placer {
     /// Parses a pod and adds the computed fields for plugins.
     pub(crate) fn facts(&mut self, object: &Object) -> PodFacts {
         let mut facts = PodFacts::from_value(self.unread.parse(object));
-        self.surroundings.complete(&mut facts.value);
-        self.devices.complete(object, &mut facts.value);
+        self.surroundings.complete(object, &mut facts.value);
+        self.devices.complete(object, &mut facts);
         facts
     }
 
@@ -163,7 +163,6 @@ impl Placer {
     pub(crate) fn classify(&mut self, object: &Arc<Object>, facts: &PodFacts) -> ParsedPod {
         let profile = self.profiles.iter().position(|p| p.name == facts.scheduler);
         let ours = profile.filter(|_| !object.is_being_deleted());
-        let nominated = facts.value.pointer("/status/nominatedNodeName").and_then(serde_json::Value::as_str);
         let parsed = ParsedPod {
             class: ours.and_then(|at| self.plugins().define(at, &facts.value)),
             footprint: facts.footprint(&mut self.table),
@@ -171,7 +170,7 @@ impl Placer {
             priority: facts.priority,
             has_gates: !facts.gates.is_empty(),
             condition: facts.scheduled.clone(),
-            nominated: nominated.filter(|node| !node.is_empty()).map(Into::into),
+            nominated: facts.nominated.clone(),
         };
         self.siblings.note(object, facts, &parsed);
         parsed
@@ -235,8 +234,8 @@ impl Placer {
     pub(crate) fn reaccount(&mut self, affected: impl Fn(&Pod) -> bool) {
         for pod in self.pods.by_uid.values_mut().filter(|p| affected(p)) {
             let mut facts = PodFacts::from_value(self.unread.parse(&pod.object));
-            self.surroundings.complete(&mut facts.value);
-            self.devices.complete(&pod.object, &mut facts.value);
+            self.surroundings.complete(&pod.object, &mut facts.value);
+            self.devices.complete(&pod.object, &mut facts);
             let footprint = facts.footprint(&mut self.table);
             if footprint == pod.footprint {
                 continue;

@@ -4,9 +4,9 @@ use crate::error::Failed;
 use crate::framework::{CandidatePods, PluginError, SchedulerPlugin};
 use crate::placement::{Evaluator, Pod};
 use crate::pod::Uid;
+use crate::pod::life::PodLife;
 use crate::profile::{FilterResult, Row};
 use crate::table::{PodChange, Slot};
-use serde_json::Value;
 use std::sync::Arc;
 
 /// A pod that might be evicted.
@@ -175,7 +175,7 @@ fn columns<'a, 'b: 'a, P: Iterator<Item = &'a PotentialVictim<'b>>>(
 
 /// Returns when a pod started. A pod that has not started counts as the youngest.
 pub(super) fn started(pod: &Pod) -> i64 {
-    let value = pod.object.to_value();
-    let at = value.pointer("/status/startTime").and_then(Value::as_str);
-    at.and_then(|at| at.parse::<jiff::Timestamp>().ok()).map_or(i64::MAX, |at| at.as_millisecond())
+    PodLife::of(&pod.object)
+        .and_then(|life| life.status.start_time)
+        .map_or(i64::MAX, |at| at.as_millisecond())
 }

@@ -3,15 +3,17 @@
 use super::chain::PluginChain;
 use super::classes::MAX_CLASSES;
 use super::gates::Blocked;
+use super::left_out::namespace_of;
 use super::loaded::Loaded;
 use super::pod_name::POD_NAME;
+use crate::pod::relations::Relations;
 use crate::projection::Projection;
 use crate::queue::SortKey;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Every class definition that a pod holds.
 pub struct Definitions {
@@ -104,6 +106,17 @@ impl ClassDef {
         Arc::new(Self { key, pod, known: Known::default() })
     }
 
+    /// Returns the pod's terms about other pods, which are read once.
+    pub(crate) fn relations(&self) -> &Relations {
+        self.known.relations.get_or_init(|| {
+            // The terms only prune a search, and the filters still decide.
+            Box::new(Relations::of(&self.pod).unwrap_or_else(|error| {
+                tracing::warn!(namespace = namespace_of(&self.pod), %error, "cannot read the affinity of a pod");
+                Relations::default()
+            }))
+        })
+    }
+
     /// Returns one plugin's projection of the pod, which is computed once.
     pub(crate) fn fields_for(&self, plugins: &PluginChain, plugin: usize) -> Arc<[u8]> {
         let Some(loaded) = plugins.loaded.get(plugin) else { return Arc::default() };
@@ -127,4 +140,5 @@ pub(crate) struct Known {
     pub(super) sort: Mutex<Option<SortKey>>,
     /// Whether the caller of the engine found an attempt to schedule such a pod slow.
     pub(crate) is_slow: AtomicBool,
+    relations: OnceLock<Box<Relations>>,
 }

@@ -3,17 +3,50 @@
 //! The pod's name and UID are included only if a claim is generated for this pod, so pods that share claims or have
 //! none stay in one class.
 
+use crate::pod::view::{PodView, ResourceClaim, Volume};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
+/// An entry of `computed.resourceClaims`.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ResourceClaimRef {
+    namespace: String,
+    /// Its name within the pod.
+    request: String,
+    /// It is missing if the claim has not been created yet, and null if a template needed no claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<Option<String>>,
+    /// The owner of a claim that is generated from a template.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pod: Option<Owner>,
+}
+
+/// The pod for which a claim is generated.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Owner {
+    name: String,
+    uid: String,
+}
+
+impl Owner {
+    fn of(pod: &PodView<'_>) -> Self {
+        Self { name: pod.metadata.name.to_owned(), uid: pod.metadata.uid.to_owned() }
+    }
+}
+
 /// Adds the claims of `pod`, if any, to its `computed` fields.
-pub fn add_claims(computed: &mut Map<String, Value>, pod: &Value) {
-    for (key, claims) in
-        [("requestedClaims", requested_claims(pod)), ("resourceClaims", resource_claims(pod))]
-    {
-        if !claims.is_empty() {
-            computed.insert(key.to_owned(), Value::Array(claims));
-        }
+pub(crate) fn add_claims(
+    computed: &mut Map<String, Value>,
+    pod: &PodView<'_>,
+    resource_claims: &[ResourceClaimRef],
+) {
+    let requested = requested_claims(pod);
+    if !requested.is_empty() {
+        computed.insert("requestedClaims".to_owned(), requested.into());
+    }
+    if !resource_claims.is_empty() {
+        computed.insert("resourceClaims".to_owned(), json!(resource_claims));
     }
 }
 
@@ -21,60 +54,48 @@ pub fn add_claims(computed: &mut Map<String, Value>, pod: &Value) {
 ///
 /// A generic ephemeral volume has a claim of its own, named after pod and volume, which must belong to
 /// the pod.
-fn requested_claims(pod: &Value) -> Vec<Value> {
-    let meta = |key: &str| pod.pointer("/metadata").and_then(|m| m.get(key)).and_then(Value::as_str);
-    let namespace = meta("namespace").unwrap_or("");
-    let volumes = pod.pointer("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
-    volumes
-        .filter_map(|volume| {
-            if let Some(source) = volume.get("persistentVolumeClaim").filter(|s| s.is_object()) {
-                let name = source.get("claimName").and_then(Value::as_str).unwrap_or("");
-                return Some(json!({"namespace": namespace, "name": name}));
-            }
-            volume.get("ephemeral").filter(|s| s.is_object())?;
-            let name = meta("name").unwrap_or("");
-            let claim = format!("{name}-{}", volume.get("name").and_then(Value::as_str).unwrap_or(""));
-            let owner = json!({"name": name, "uid": meta("uid").unwrap_or("")});
-            Some(json!({"namespace": namespace, "name": claim, "pod": owner}))
-        })
-        .collect()
+fn requested_claims(pod: &PodView<'_>) -> Vec<Value> {
+    let namespace = pod.metadata.namespace;
+    let claim_of = |volume: &Volume<'_>| {
+        if let Some(source) = &volume.persistent_volume_claim {
+            return Some(json!({"namespace": namespace, "name": source.claim_name}));
+        }
+        volume.ephemeral?;
+        let name = format!("{}-{}", pod.metadata.name, volume.name);
+        Some(json!({"namespace": namespace, "name": name, "pod": Owner::of(pod)}))
+    };
+    pod.spec.volumes.iter().filter_map(claim_of).collect()
 }
 
 /// The ResourceClaims of a pod, in order: those that it names, and those generated from a template.
-///
-/// `name` is null if a template needed no claim, and missing if the claim has not been created yet.
-fn resource_claims(pod: &Value) -> Vec<Value> {
-    let meta = |key: &str| pod.pointer("/metadata").and_then(|m| m.get(key)).and_then(Value::as_str);
-    let namespace = meta("namespace").unwrap_or("");
-    let wanted = pod.pointer("/spec/resourceClaims").and_then(Value::as_array).into_iter().flatten();
-    let made = pod.pointer("/status/resourceClaimStatuses").and_then(Value::as_array);
-    let made: BTreeMap<&str, &Value> =
-        made.into_iter().flatten().filter_map(|it| Some((it["name"].as_str()?, it))).collect();
-    wanted
-        .map(|wanted| {
-            let key = wanted.get("name").and_then(Value::as_str).unwrap_or("");
-            let mut claim = Map::from_iter([
-                ("namespace".to_owned(), Value::from(namespace)),
-                ("request".to_owned(), Value::from(key)),
-            ]);
-            if let Some(name) = wanted.get("resourceClaimName").filter(|n| n.is_string()) {
-                claim.insert("name".to_owned(), name.clone());
-            } else if wanted.get("resourceClaimTemplateName").is_some_and(Value::is_string) {
-                if let Some(made) = made.get(key) {
-                    let name = made.get("resourceClaimName").cloned().unwrap_or(Value::Null);
-                    claim.insert("name".to_owned(), name);
-                }
-                let owner = json!({"name": meta("name").unwrap_or(""), "uid": meta("uid").unwrap_or("")});
-                claim.insert("pod".to_owned(), owner);
-            }
-            Value::Object(claim)
-        })
-        .collect()
+pub(crate) fn resource_claims(pod: &PodView<'_>) -> Vec<ResourceClaimRef> {
+    let generated: BTreeMap<_, _> =
+        pod.status.resource_claim_statuses.iter().map(|it| (it.name, it.resource_claim_name)).collect();
+
+    let claim_of = |wanted: &ResourceClaim<'_>| {
+        let (name, owner) = match (wanted.resource_claim_name, wanted.resource_claim_template_name) {
+            (Some(name), _) => (Some(Some(name)), None),
+            (None, Some(_)) => (generated.get(wanted.name).copied(), Some(Owner::of(pod))),
+            (None, None) => (None, None),
+        };
+        ResourceClaimRef {
+            namespace: pod.metadata.namespace.to_owned(),
+            request: wanted.name.to_owned(),
+            name: name.map(|name| name.map(str::to_owned)),
+            pod: owner,
+        }
+    };
+    pod.spec.resource_claims.iter().map(claim_of).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde::Deserialize;
+
+    fn view(pod: &Value) -> PodView<'_> {
+        PodView::deserialize(pod).unwrap()
+    }
 
     #[test]
     fn volume_claims_name_the_pod_only_if_they_are_ephemeral() {
@@ -90,14 +111,15 @@ mod tests {
             {"namespace": "shop", "name": "data"},
             {"namespace": "shop", "name": "web-0-c", "pod": {"name": "web-0", "uid": "u"}},
         ]);
-        assert_eq!(Value::Array(requested_claims(&pod)), expected);
+        assert_eq!(Value::Array(requested_claims(&view(&pod))), expected);
         let mut computed = Map::new();
         add_claims(
             &mut computed,
-            &json!({"metadata": {"name": "a"}, "spec": {"volumes": [{"emptyDir": {}}]}}),
+            &view(&json!({"metadata": {"name": "a"}, "spec": {"volumes": [{"emptyDir": {}}]}})),
+            &[],
         );
         assert!(computed.is_empty());
-        add_claims(&mut computed, &pod);
+        add_claims(&mut computed, &view(&pod), &[]);
         assert_eq!(computed.get("requestedClaims"), Some(&expected));
         assert!(!computed.contains_key("resourceClaims"));
     }
@@ -121,6 +143,6 @@ mod tests {
             {"namespace": "shop", "request": "c", "name": null, "pod": owner},
             {"namespace": "shop", "request": "d", "pod": owner},
         ]);
-        assert_eq!(Value::Array(resource_claims(&pod)), expected);
+        assert_eq!(json!(resource_claims(&view(&pod))), expected);
     }
 }

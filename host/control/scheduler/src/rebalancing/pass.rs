@@ -14,7 +14,6 @@ use crate::pod::Uid;
 use crate::profile::CallError;
 use crate::table::Slot;
 use orlop_apimachinery::Object;
-use serde_json::Value;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -194,9 +193,7 @@ impl Rebalancer {
 
         let object = pod.object.clone();
         let mut facts = placer.facts(&object);
-        if let Some(spec) = facts.value.get_mut("spec").and_then(Value::as_object_mut) {
-            spec.remove("nodeName");
-        }
+        facts.hide_node();
 
         let mut plugins = placer.plugins();
         let class = plugins.define(self.profile, &facts.value).ok_or(Stay::NoBetterNode)?;

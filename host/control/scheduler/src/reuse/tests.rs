@@ -241,7 +241,7 @@ impl Cluster {
             "spec": { "unschedulable": is_cordoned },
             "status": { "allocatable": { "cpu": cpu.to_string() } },
         });
-        self.table.set_node(name, &NodeFacts::from_value(&node));
+        self.table.set_node(name, &NodeFacts::from_value(&node).unwrap());
 
         let nodes = &mut self.world.lock().nodes;
         nodes.resize(self.table.slots() as usize, None);

@@ -6,13 +6,15 @@ use super::inbox::{Inbox, Report};
 use crate::action::{MAX_GRACE_SECONDS, Termination, WriteError};
 use crate::engine::{Action, BindResult, PodRef};
 use crate::pod::Uid;
-use bytes::Bytes;
+use crate::pod::life::PodLife;
 use jiff::Timestamp;
-use orlop_apimachinery::{Gvr, Object, Reason};
+use orlop_apimachinery::{Object, Reason};
 use orlop_batch::REQUEUED_REASON;
 use orlop_batch::condition::TIME_LIMIT_EXCEEDED;
 use orlop_client::write::Write;
-use orlop_client::{ApiClient, ApiError, DeleteOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, Patch, ResourceRef, WriteOptions};
+use orlop_types::Decode;
+use orlop_types::resources::PODS;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,11 +22,6 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-/// `pods`
-pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
-/// `nodes`
-pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 /// The maximum number of concurrent binding requests.
 const CONCURRENT_BINDINGS: usize = 64;
@@ -241,12 +238,15 @@ async fn write_all(
     Ok(())
 }
 
+pub(super) fn pods<'a>(client: &'a dyn ApiClient, namespace: &'a str) -> Api<'a, PodLife> {
+    Api::namespaced(client, namespace)
+}
+
 /// Preempts a pod, with its own grace period.
 async fn evict(client: &dyn ApiClient, pod: &PodRef, since: Option<&str>) -> Result<(), ApiError> {
     let message = format!("{}: preempting to accommodate a higher priority pod", pod.scheduler);
-    let condition =
-        json!({"type": "DisruptionTarget", "reason": "PreemptionByScheduler", "message": message});
-    let Some(marked) = mark(client, pod, condition, since).await? else { return Ok(()) };
+    let condition = pod_condition(pod, "DisruptionTarget", "True", "PreemptionByScheduler", &message, since);
+    let Some(marked) = mark(client, pod, condition).await? else { return Ok(()) };
     delete(client, &marked, i64::MAX).await
 }
 
@@ -257,27 +257,24 @@ async fn terminate(
     cause: &Termination,
     message: &str,
 ) -> Result<(), ApiError> {
-    let condition = match cause {
-        Termination::Requeued => {
-            json!({"type": "DisruptionTarget", "reason": REQUEUED_REASON, "message": message})
-        }
-        Termination::TimeLimit { .. } => {
-            json!({"type": TIME_LIMIT_EXCEEDED, "reason": cause.reason(), "message": message})
-        }
+    let (kind, reason) = match cause {
+        Termination::Requeued => ("DisruptionTarget", REQUEUED_REASON),
+        Termination::TimeLimit { .. } => (TIME_LIMIT_EXCEEDED, cause.reason()),
     };
-    let Some(marked) = mark(client, pod, condition, None).await? else { return Ok(()) };
+    let condition = pod_condition(pod, kind, "True", reason, message, None);
+    let Some(marked) = mark(client, pod, condition).await? else { return Ok(()) };
 
     // A Deployment would leave a failed pod behind at each time limit.
-    let is_service = marked.controller_ref().is_some() && marked.value_at("spec.restartPolicy") == "Always";
+    let is_service = marked.controller_ref().is_some()
+        && PodLife::decode(&marked)?.spec.restart_policy.as_deref() == Some("Always");
     match cause {
         Termination::TimeLimit { is_overdue: true } => return delete(client, &marked, 1).await,
         Termination::TimeLimit { .. } if !is_service && !marked.is_being_deleted() => {}
         _ => return delete(client, &marked, MAX_GRACE_SECONDS).await,
     }
 
-    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name);
-    let body = json!({"metadata": {"uid": pod.uid}, "spec": {"activeDeadlineSeconds": 1}});
-    match client.patch(at, PatchType::Merge, bytes_of(&body), &WriteOptions::default()).await {
+    let patch = Patch::merge(json!({"spec": {"activeDeadlineSeconds": 1}})).if_uid(&pod.uid);
+    match pods(client, &pod.namespace).patch(&pod.name, patch).await {
         Ok(_) => Ok(()),
         Err(error @ ApiError::Transport { .. }) => Err(error),
         // The pod is stopped even if a policy rejects the change.
@@ -293,36 +290,30 @@ fn is_gone(error: &ApiError) -> bool {
     error.is_not_found() || error.is_conflict()
 }
 
-/// Makes a condition of a pod true, keeping an existing transition time. Returns the pod unless it is gone.
+/// Sets a condition of a pod. Returns the pod unless it is gone.
 async fn mark(
     client: &dyn ApiClient,
     pod: &PodRef,
-    mut condition: Value,
-    since: Option<&str>,
+    condition: Value,
 ) -> Result<Option<Arc<Object>>, ApiError> {
-    condition["status"] = "True".into();
-    condition["lastProbeTime"] = Value::Null;
-    condition["lastTransitionTime"] = since.map_or_else(|| seconds(Timestamp::now()), str::to_owned).into();
-    observed(pod, &mut condition);
-
-    let body = json!({"metadata": {"uid": pod.uid}, "status": {"conditions": [condition]}});
-    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("status");
-    match client.patch(at, PatchType::StrategicMerge, bytes_of(&body), &WriteOptions::default()).await {
+    let patch = Patch::strategic(json!({"status": {"conditions": [condition]}})).if_uid(&pod.uid);
+    match pods(client, &pod.namespace).patch_status(&pod.name, patch).await {
         Err(error) if is_gone(&error) => Ok(None),
         patched => patched.map(Some),
     }
 }
 
 async fn delete(client: &dyn ApiClient, pod: &Object, max_grace_seconds: i64) -> Result<(), ApiError> {
-    let fields = ["spec.terminationGracePeriodSeconds", "metadata.deletionGracePeriodSeconds"];
-    let mut periods = fields.iter().filter_map(|field| pod.value_at(field).as_i64());
+    let PodLife { metadata, spec, .. } = PodLife::decode(pod)?;
+    let mut periods =
+        spec.termination_grace_period_seconds.into_iter().chain(metadata.deletion_grace_period_seconds);
     let grace_period_seconds = periods.any(|period| period > max_grace_seconds).then_some(max_grace_seconds);
 
     let options =
         DeleteOptions { uid: pod.uid().to_owned(), grace_period_seconds, ..DeleteOptions::default() };
-    match client.delete(ResourceRef::new(&PODS, pod.namespace(), pod.name()), &options).await {
+    match pods(client, pod.namespace()).delete_with(pod.name(), &options).await {
         Err(error) if is_gone(&error) => Ok(()),
-        deleted => deleted,
+        deleted => deleted.map(drop),
     }
 }
 
@@ -334,17 +325,7 @@ async fn create_eviction(client: &dyn ApiClient, pod: &PodRef) -> Result<(), Api
         "metadata": {"namespace": pod.namespace, "name": pod.name},
         "deleteOptions": {"preconditions": {"uid": pod.uid}},
     });
-    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("eviction");
-    client.create(at, bytes_of(&body), &WriteOptions::default()).await.map(drop)
-}
-
-/// Whether the API server was unreachable or overloaded.
-fn is_transient(error: &ApiError) -> bool {
-    match error {
-        ApiError::Transport { .. } => true,
-        ApiError::Status(status) => matches!(status.code, 429 | 500..=599),
-        ApiError::Decode(_) => false,
-    }
+    pods(client, &pod.namespace).create_subresource(&pod.name, "eviction", &body).await.map(drop)
 }
 
 /// Whether the API server reports that this pod does not exist. A proxy can also respond with 404.
@@ -360,7 +341,7 @@ async fn bind(client: &dyn ApiClient, pod: &PodRef, node: &str, cancel: &Cancell
         return BindResult::Gone;
     }
 
-    let may_be_bound = error.is_conflict() || (is_transient(&error) && !error.is(Reason::TooManyRequests));
+    let may_be_bound = error.is_conflict() || (error.is_transient() && !error.is(Reason::TooManyRequests));
     if may_be_bound
         && let Some(Some(result)) = cancel.run_until_cancelled(read_binding(client, pod, node)).await
     {
@@ -374,11 +355,11 @@ async fn bind(client: &dyn ApiClient, pod: &PodRef, node: &str, cancel: &Cancell
 /// so that no other pod gets the capacity that this one may be using.
 async fn read_binding(client: &dyn ApiClient, pod: &PodRef, node: &str) -> Option<BindResult> {
     loop {
-        match client.get(ResourceRef::new(&PODS, &pod.namespace, &pod.name)).await {
+        match pods(client, &pod.namespace).undecoded().get(&pod.name).await {
             Ok(found) if found.uid() != pod.uid.as_ref() => return Some(BindResult::Gone),
-            Ok(found) => return (found.value_at("spec.nodeName") == node).then_some(BindResult::Bound),
+            Ok(found) => return (PodLife::of(&found)?.spec.node_name == node).then_some(BindResult::Bound),
             // A starting kube-apiserver responds with 403 until it has loaded the RBAC objects.
-            Err(error) if is_transient(&error) || error.is(Reason::Forbidden) => {
+            Err(error) if error.is_transient() || error.is(Reason::Forbidden) => {
                 tokio::time::sleep(RETRY_PAUSE).await
             }
             Err(error) => return is_deleted(pod, &error).then_some(BindResult::Gone),
@@ -394,15 +375,7 @@ fn unscheduled(
     since: Option<&str>,
     nominated: Option<&str>,
 ) -> Value {
-    let mut condition = json!({
-        "type": "PodScheduled",
-        "status": "False",
-        "reason": reason,
-        "message": message,
-        "lastProbeTime": null,
-        "lastTransitionTime": since.map_or_else(|| seconds(Timestamp::now()), str::to_owned),
-    });
-    observed(pod, &mut condition);
+    let condition = pod_condition(pod, "PodScheduled", "False", reason, message, since);
     let mut status = json!({ "conditions": [condition] });
     if let (Some(node), Value::Object(status)) = (nominated, &mut status) {
         status.insert("nominatedNodeName".to_owned(), json!(node));
@@ -410,23 +383,37 @@ fn unscheduled(
     status
 }
 
-fn observed(pod: &PodRef, condition: &mut Value) {
-    if let (true, Value::Object(map)) = (pod.generation > 0, condition) {
-        map.insert("observedGeneration".to_owned(), json!(pod.generation));
+/// Builds a condition of a pod. `since` is its existing transition time.
+fn pod_condition(
+    pod: &PodRef,
+    kind: &str,
+    status: &str,
+    reason: &str,
+    message: &str,
+    since: Option<&str>,
+) -> Value {
+    let mut condition = json!({
+        "type": kind,
+        "status": status,
+        "reason": reason,
+        "message": message,
+        "lastProbeTime": null,
+        "lastTransitionTime": since.map_or_else(|| seconds(Timestamp::now()), str::to_owned),
+    });
+    if let (true, Value::Object(fields)) = (pod.generation > 0, &mut condition) {
+        fields.insert("observedGeneration".to_owned(), json!(pod.generation));
     }
+    condition
 }
 
 /// Returns whether the patch failed in a way that a retry may fix.
 async fn patch_status(client: &dyn ApiClient, pod: &PodRef, status: Value) -> bool {
-    let body = json!({"metadata": {"uid": pod.uid}, "status": status});
-    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("status");
-    let options = WriteOptions::default();
-    let patched = client.patch(at, PatchType::StrategicMerge, bytes_of(&body), &options).await;
-    match patched {
+    let patch = Patch::strategic(json!({"status": status})).if_uid(&pod.uid);
+    match pods(client, &pod.namespace).patch_status(&pod.name, patch).await {
         Err(error) if !error.is_not_found() && !error.is_conflict() => {
             let (namespace, name) = (&*pod.namespace, &*pod.name);
             tracing::warn!(namespace, name, %error, "failed to update the pod's status");
-            is_transient(&error)
+            error.is_transient()
         }
         _ => false,
     }
@@ -435,8 +422,4 @@ async fn patch_status(client: &dyn ApiClient, pod: &PodRef, status: Value) -> bo
 /// RFC 3339 with whole seconds, as `metav1.Time`.
 fn seconds(at: Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
-}
-
-fn bytes_of(value: &Value) -> Bytes {
-    Bytes::from(value.to_string())
 }

@@ -1,15 +1,15 @@
 //! Polls the resource usage of nodes from `metrics.k8s.io` while a plugin reads it.
 
 use super::inbox::Inbox;
+use crate::decode::decode_or_warn;
 use crate::table::NodeUsage;
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ListOptions};
+use orlop_apimachinery::Object;
+use orlop_client::{Api, ApiClient};
+use orlop_types::metrics::NodeMetrics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-
-static NODE_METRICS: Gvr = Gvr::new("metrics.k8s.io", "v1beta1", "nodes");
 
 /// The minimum time between two polls.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -33,8 +33,10 @@ impl Measurements {
     /// Reads a list of NodeMetrics. `previous` holds the nodes of the previous poll, and is updated.
     fn new(at: Instant, items: &[Arc<Object>], previous: &mut BTreeSet<String>) -> Self {
         let usage = |item: &Arc<Object>| {
-            let usage = serde_json::from_slice(&item.part("usage")?).ok()?;
-            Some((item.name().to_owned(), NodeUsage::from_value(&usage)?))
+            let NodeMetrics { usage, .. } = decode_or_warn(item)?;
+            let usage =
+                NodeUsage { cpu: usage.get("cpu")?.milli_value(), memory: usage.get("memory")?.value() };
+            (usage.cpu >= 0 && usage.memory >= 0).then(|| (item.name().to_owned(), usage))
         };
         let nodes: BTreeMap<String, NodeUsage> = items.iter().filter_map(usage).collect();
         let mut late = std::mem::replace(previous, nodes.keys().cloned().collect());
@@ -58,13 +60,9 @@ async fn poll(client: &dyn ApiClient, inbox: &Inbox) {
     let (mut previous, mut failing) = (BTreeSet::new(), false);
     loop {
         let at = Instant::now();
-        let listed =
-            match tokio::time::timeout(TIMEOUT, client.list(&NODE_METRICS, &ListOptions::default())).await {
-                Ok(listed) => listed.map(|list| list.items).map_err(|error| error.to_string()),
-                Err(_) => Err("the request timed out".to_owned()),
-            };
+        let listed = Api::<NodeMetrics>::all(client).undecoded().with_timeout(TIMEOUT).list().await;
         if let (Err(error), false) = (&listed, failing) {
-            tracing::warn!(error, "the scheduler cannot read node metrics; check `kubectl top nodes`");
+            tracing::warn!(%error, "the scheduler cannot read node metrics; check `kubectl top nodes`");
         }
         failing = listed.is_err();
         inbox.usage(Measurements::new(at, &listed.unwrap_or_default(), &mut previous));

@@ -1,13 +1,13 @@
 //! Writes the batch queue's objects.
 
-use super::binding::PODS;
+use super::binding::pods;
 use super::events::Recorder;
-use crate::batch::{BatchKind, Publication};
-use bytes::Bytes;
+use crate::batch::Publication;
 use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Reason};
-use orlop_batch::{BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_batch::QueuedJob;
+use orlop_client::{Api, ApiClient, ApiError, DynamicApi, Patch};
+use orlop_types::resources::{BATCH_QUEUES, JOBS, QUEUE_USAGES, QUEUED_JOBS};
 use serde_json::{Value, json};
 
 /// The maximum number of concurrent writes. Bindings matter more.
@@ -42,9 +42,9 @@ async fn write(
     let ignore_absence =
         |result: Result<(), ApiError>| result.or_else(|it| if it.is_not_found() { Ok(()) } else { Err(it) });
     match publication {
-        Publication::Job { key: (namespace, name), status: None, .. } => ignore_absence(
-            client.delete(ResourceRef::new(&QUEUED_JOBS, namespace, name), &DeleteOptions::default()).await,
-        ),
+        Publication::Job { key: (namespace, name), status: None, .. } => {
+            Api::<QueuedJob>::namespaced(client, namespace).delete(name).await.map(drop)
+        }
         Publication::Job { key: (namespace, name), status: Some(status), exists, warns } => {
             if *warns {
                 recorder.warn_owner(namespace, &status.owner, &status.reason, &status.message);
@@ -54,16 +54,16 @@ async fn write(
             ignore_absence(field.put(client, "QueuedJob", *exists).await)
         }
         Publication::Hold { key: (namespace, name) } => {
-            let at = ResourceRef::new(&QUEUED_JOBS, namespace, name);
-            ignore_absence(send_patch(client, at, PatchType::Merge, &json!({"spec": {"hold": true}})).await)
+            let jobs = Api::<QueuedJob>::namespaced(client, namespace);
+            ignore_absence(jobs.patch(name, Patch::merge(json!({"spec": {"hold": true}}))).await.map(drop))
         }
         Publication::Workload { job: (namespace, _), name, patch } => {
-            let at = ResourceRef::new(BatchKind::Workload.gvr(), namespace, name).subresource("status");
-            ignore_absence(send_patch(client, at, PatchType::Merge, patch).await)
+            let jobs = DynamicApi::dynamic(client, &JOBS, namespace);
+            ignore_absence(jobs.patch_status(name, Patch::merge(patch.clone())).await.map(drop))
         }
         Publication::Pod { pod, patch } => {
-            let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("status");
-            ignore_absence(send_patch(client, at, PatchType::StrategicMerge, patch).await)
+            let patch = Patch::strategic(patch.clone());
+            ignore_absence(pods(client, &pod.namespace).patch_status(&pod.name, patch).await.map(drop))
         }
         Publication::Queue { name, status } => {
             let field =
@@ -75,15 +75,6 @@ async fn write(
             field.put(client, "QueueUsage", true).await
         }
     }
-}
-
-async fn send_patch(
-    client: &dyn ApiClient,
-    at: ResourceRef<'_>,
-    kind: PatchType,
-    patch: &Value,
-) -> Result<(), ApiError> {
-    client.patch(at, kind, Bytes::from(patch.to_string()), &WriteOptions::default()).await.map(drop)
 }
 
 /// A top-level field of an object, and its new value.
@@ -98,9 +89,9 @@ struct Field<'a> {
 impl Field<'_> {
     async fn replace(&self, client: &dyn ApiClient) -> Result<(), ApiError> {
         let patch = json!([{ "op": "add", "path": format!("/{}", self.key), "value": self.value }]);
-        let at = ResourceRef::new(self.gvr, self.namespace, self.name);
-        let at = if self.key == "status" { at.subresource("status") } else { at };
-        send_patch(client, at, PatchType::Json, &patch).await
+        let api = DynamicApi::dynamic(client, self.gvr, self.namespace);
+        let api = if self.key == "status" { api.subresource("status") } else { api };
+        api.patch(self.name, Patch::json(patch)).await.map(drop)
     }
 
     /// Replaces the field, or creates the object with it. `exists` says which to try first.
@@ -114,8 +105,7 @@ impl Field<'_> {
         let body = json!({
             "apiVersion": self.gvr.api_version(), "kind": kind, "metadata": { "name": self.name }, self.key: self.value,
         });
-        let at = ResourceRef::new(self.gvr, self.namespace, "");
-        match client.create(at, Bytes::from(body.to_string()), &WriteOptions::default()).await {
+        match DynamicApi::dynamic(client, self.gvr, self.namespace).create(&body).await {
             Err(error) if error.is(Reason::AlreadyExists) => self.replace(client).await,
             result => result.map(drop),
         }

@@ -260,7 +260,7 @@ mod tests {
         let mut table = NodeTable::new();
         let node = |unschedulable: bool| {
             let node = json!({"metadata": {"name": "n"}, "spec": {"unschedulable": unschedulable}});
-            NodeFacts::from_value(&node)
+            NodeFacts::from_value(&node).unwrap()
         };
         let mut told = |table: &NodeTable| {
             let delta = table.delta(plugin.columns, &mut state).expect("a change");
@@ -283,7 +283,7 @@ mod tests {
     fn irrelevant_changes_do_not_force_a_full_resync() {
         let node = |unschedulable: bool| {
             let node = json!({"metadata": {"name": "n"}, "spec": {"unschedulable": unschedulable}});
-            NodeFacts::from_value(&node)
+            NodeFacts::from_value(&node).unwrap()
         };
         let mut table = NodeTable::new();
         table.set_node("n", &node(false));

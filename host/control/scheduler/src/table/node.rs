@@ -1,11 +1,16 @@
 //! The parts of a Node object that the table stores.
 
-use crate::resources::amounts;
-use orlop_client::ingress_status::IngressStatus;
+use crate::resources::AmountList;
+use orlop_client::ingress_status::{self, IngressStatus};
+use orlop_types::resources::NODES;
+use orlop_types::{Decode, kind, nullable};
+use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// The properties of one node, before interning.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "NodeView")]
 pub struct NodeFacts {
     /// Milli-CPU, bytes of memory, bytes of ephemeral storage, pods.
     pub allocatable: [i64; 4],
@@ -27,55 +32,129 @@ pub struct NodeFacts {
     pub ingress_ports: Vec<u16>,
 }
 
+kind!(NodeFacts, NODES);
+
 impl NodeFacts {
-    /// Reads a Node object.
-    #[must_use]
-    pub fn from_value(node: &Value) -> Self {
-        let at = |path: &str| node.pointer(path);
-        let mut facts = Self::default();
-        for (name, units) in amounts(at("/status/allocatable")) {
-            match name.as_str() {
-                "cpu" => facts.allocatable[0] = units,
-                "memory" => facts.allocatable[1] = units,
-                "ephemeral-storage" => facts.allocatable[2] = units,
-                "pods" => facts.allocatable[3] = units,
-                _ => facts.extended.push((name, units)),
-            }
-        }
-        let labels = at("/metadata/labels").and_then(Value::as_object);
-        let label = |key: &str| labels.and_then(|l| l.get(key)).and_then(Value::as_str).unwrap_or("");
-        facts.labels = labels
-            .into_iter()
-            .flatten()
-            .map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or("")))
-            .collect();
-        let (region, zone) = (label("topology.kubernetes.io/region"), label("topology.kubernetes.io/zone"));
-        if !region.is_empty() || !zone.is_empty() {
-            facts.zone = format!("{region}/{zone}");
-        }
-        facts.taints = taint_set(at("/spec/taints"));
-        facts.unschedulable = at("/spec/unschedulable").and_then(Value::as_bool).unwrap_or(false);
-        let features = at("/status/declaredFeatures").and_then(Value::as_array).into_iter().flatten();
-        facts.features = features.filter_map(|f| f.as_str().map(ToOwned::to_owned)).collect();
-        for image in at("/status/images").and_then(Value::as_array).into_iter().flatten() {
-            let size = image.get("sizeBytes").and_then(Value::as_u64).unwrap_or(0);
-            for name in image.get("names").and_then(Value::as_array).into_iter().flatten() {
-                facts.images.extend(name.as_str().map(|n| (n.to_owned(), size)));
-            }
-        }
-        facts.ingress_ports =
-            IngressStatus::of(node).into_iter().flat_map(|status| status.reserved).collect();
-        facts
+    /// Reads a parsed Node.
+    ///
+    /// # Errors
+    /// If a field has the wrong type.
+    pub fn from_value(node: &Value) -> Result<Self, serde_json::Error> {
+        Self::from_manifest(node)
     }
 }
 
-fn taint_set(taints: Option<&Value>) -> String {
-    let Some(taints) = taints.and_then(Value::as_array) else { return "[]".to_owned() };
-    let text = |taint: &Value, key: &str| taint.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
-    let mut set: Vec<(String, String, String)> =
-        taints.iter().map(|t| (text(t, "key"), text(t, "value"), text(t, "effect"))).collect();
-    set.sort();
-    let set: Vec<Value> =
-        set.into_iter().map(|(k, v, e)| json!({"key": k, "value": v, "effect": e})).collect();
-    Value::Array(set).to_string()
+impl From<NodeView> for NodeFacts {
+    fn from(NodeView { metadata, spec, status }: NodeView) -> Self {
+        let mut allocatable = [0; 4];
+        let mut extended = Vec::new();
+        for (name, units) in status.allocatable.0 {
+            match name.as_str() {
+                "cpu" => allocatable[0] = units,
+                "memory" => allocatable[1] = units,
+                "ephemeral-storage" => allocatable[2] = units,
+                "pods" => allocatable[3] = units,
+                _ => extended.push((name, units)),
+            }
+        }
+
+        let label = |key: &str| metadata.labels.get(key).map_or("", String::as_str);
+        let zone = match (label("topology.kubernetes.io/region"), label("topology.kubernetes.io/zone")) {
+            ("", "") => String::new(),
+            (region, zone) => format!("{region}/{zone}"),
+        };
+
+        let mut taints = spec.taints;
+        taints.sort();
+        let taints = taints.iter().map(|it| json!({"key": it.key, "value": it.value, "effect": it.effect}));
+
+        let names = |Image { names, size_bytes }| {
+            names.into_iter().map(move |name| (name, size_bytes.try_into().unwrap_or(0)))
+        };
+        let ingress = IngressStatus::parse(
+            metadata.annotations.get(ingress_status::ANNOTATION).map(String::as_str),
+            status.node_info.kubelet_version.as_deref(),
+        );
+
+        Self {
+            allocatable,
+            extended,
+            labels: metadata.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
+            taints: taints.collect::<Value>().to_string(),
+            zone,
+            unschedulable: spec.unschedulable,
+            images: status.images.into_iter().flat_map(names).collect(),
+            features: status.declared_features,
+            ingress_ports: ingress.into_iter().flat_map(|ingress| ingress.reserved).collect(),
+        }
+    }
+}
+
+/// The same fields as a Node has them.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NodeView {
+    #[serde(deserialize_with = "nullable")]
+    metadata: Metadata,
+    #[serde(deserialize_with = "nullable")]
+    spec: Spec,
+    #[serde(deserialize_with = "nullable")]
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    #[serde(deserialize_with = "nullable")]
+    labels: BTreeMap<String, String>,
+    #[serde(deserialize_with = "nullable")]
+    annotations: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    #[serde(deserialize_with = "nullable")]
+    taints: Vec<Taint>,
+    #[serde(deserialize_with = "nullable")]
+    unschedulable: bool,
+}
+
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(default)]
+struct Taint {
+    #[serde(deserialize_with = "nullable")]
+    key: String,
+    #[serde(deserialize_with = "nullable")]
+    value: String,
+    #[serde(deserialize_with = "nullable")]
+    effect: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    #[serde(deserialize_with = "nullable")]
+    allocatable: AmountList,
+    #[serde(deserialize_with = "nullable")]
+    declared_features: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    images: Vec<Image>,
+    #[serde(deserialize_with = "nullable")]
+    node_info: NodeInfo,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Image {
+    #[serde(deserialize_with = "nullable")]
+    names: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    size_bytes: i64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NodeInfo {
+    kubelet_version: Option<String>,
 }

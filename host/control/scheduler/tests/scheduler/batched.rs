@@ -87,7 +87,7 @@ impl World {
 
     fn facts(&mut self, pod: &Value) -> PodFacts {
         let mut facts = PodFacts::from_value(pod.clone());
-        self.surroundings.complete(&mut facts.value);
+        self.surroundings.complete(&Object::from_value(pod).unwrap(), &mut facts.value);
         facts
     }
 
@@ -101,7 +101,7 @@ impl World {
                 let name = format!("n{n}");
                 let mut node = node.clone();
                 node["metadata"]["labels"]["kubernetes.io/hostname"] = json!(name);
-                self.table.set_node(&name, &NodeFacts::from_value(&node));
+                self.table.set_node(&name, &NodeFacts::from_value(&node).unwrap());
                 self.state.nodes.insert(name, node);
             }
             Step::NoNode(n) => {

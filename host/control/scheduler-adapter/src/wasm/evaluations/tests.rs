@@ -168,7 +168,7 @@ fn a_cached_failure_is_reported_again() {
     let mut profile = Profile::new(String::new(), vec![Enabled::new(revision.open())]);
     let mut table = NodeTable::new();
     for name in ["a", "b", "c"] {
-        table.set_node(name, &NodeFacts::from_value(&json!({"metadata": {"name": name}})));
+        table.set_node(name, &NodeFacts::from_value(&json!({"metadata": {"name": name}})).unwrap());
     }
 
     for class in 1..=3 {
@@ -247,7 +247,7 @@ fn one_odd_node_does_not_break_a_rule() {
     let mut profile = Profile::new(String::new(), vec![Enabled::new(revision.open())]);
     let mut table = NodeTable::new();
     for name in ["a", "b", "c"] {
-        table.set_node(name, &NodeFacts::from_value(&json!({"metadata": {"name": name}})));
+        table.set_node(name, &NodeFacts::from_value(&json!({"metadata": {"name": name}})).unwrap());
     }
 
     let masks = profile.plugins.ask(0, &table, true, Instant::now(), |plugin| {

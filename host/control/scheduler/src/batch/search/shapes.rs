@@ -7,9 +7,8 @@ use super::{Interrupted, evaluate_pod};
 use crate::framework::PodDependency;
 use crate::placement::{Placer, PodClass};
 use crate::pod::Uid;
+use crate::pod::relations::Term;
 use crate::table::Footprint;
-use orlop_apimachinery::Selector;
-use orlop_apimachinery::json::{items, list, text};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
@@ -18,42 +17,16 @@ const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The labels that number the pods of a workload end with these.
 const ORDINALS: [&str; 4] = ["-index", "/pod-name", "job-name", "/job-key"];
 
-fn required<'a>(pod: &'a Value, kind: &str) -> &'a [Value] {
-    list(&pod["spec"]["affinity"][kind]["requiredDuringSchedulingIgnoredDuringExecution"])
-}
-
-fn spread(pod: &Value) -> impl Iterator<Item = &Value> {
-    items(&pod["spec"]["topologySpreadConstraints"]).filter(|it| it["whenUnsatisfiable"] != "ScheduleAnyway")
-}
-
-/// Returns the terms by which a pod's node depends on other pods.
-fn terms(pod: &Value) -> impl Iterator<Item = &Value> {
-    required(pod, "podAffinity").iter().chain(required(pod, "podAntiAffinity")).chain(spread(pod))
-}
-
-/// Whether a term's label selector matches a pod.
-fn may_select(term: &Value, pod: &Value) -> bool {
-    Selector::from_label_selector(&term["labelSelector"])
-        .is_ok_and(|it| it.matches_value(&pod["metadata"]["labels"]))
-}
-
-/// Whether a term certainly selects the pod that has it.
-fn selects_itself(term: &Value, pod: &Value) -> bool {
-    let namespaces = list(&term["namespaces"]);
-    let is_default = namespaces.is_empty() && term["namespaceSelector"].is_null();
-    (is_default || namespaces.contains(&pod["metadata"]["namespace"])) && may_select(term, pod)
-}
-
 /// Whether one of these pods has an affinity that only a pod outside them can satisfy.
 pub(super) fn needs_other_pods(placer: &Placer, pods: &[Uid]) -> bool {
     /// With more distinct terms, the answer is yes, which never rules a group out.
     const MAX_TERMS: usize = 16;
 
-    let all = || pods.iter().filter_map(|uid| Some(placer.pods().get(uid)?.class.as_ref()?.pod()));
+    let all = || pods.iter().filter_map(|uid| Some(placer.pods().get(uid)?.class.as_ref()?.relations()));
     let mut satisfied = Vec::new();
-    for term in all().flat_map(|pod| required(pod, "podAffinity")) {
+    for term in all().flat_map(|pod| &pod.affinity) {
         if !satisfied.contains(&term) {
-            if satisfied.len() == MAX_TERMS || !all().any(|pod| may_select(term, pod)) {
+            if satisfied.len() == MAX_TERMS || !all().any(|pod| pod.may_be_selected_by(term)) {
                 return true;
             }
             satisfied.push(term);
@@ -84,15 +57,14 @@ impl Shape {
         // Affinity is handled by `depends_on`.
         plugins.retain(|it| !matches!(it, PodDependency::PodAffinity | PodDependency::Capacity));
 
-        let pod = open.class().pod();
-        let repelling = required(pod, "podAntiAffinity").iter();
-        let across_nodes =
-            repelling.clone().filter(|term| term["topologyKey"] != HOSTNAME).chain(spread(pod));
+        let pod = open.class().relations();
+        let repelling = pod.anti_affinity.iter();
+        let across_nodes = repelling.clone().filter(|term| term.topology_key != HOSTNAME).chain(&pod.spread);
         let is_greedy_optimal = across_nodes.count() <= 1
-            && !required(pod, "podAffinity").iter().any(|term| may_select(term, pod))
-            && plugins.iter().all(|it| *it == PodDependency::TopologySpread && spread(pod).next().is_some())
+            && !pod.affinity.iter().any(|term| pod.may_be_selected_by(term))
+            && plugins.iter().all(|it| *it == PodDependency::TopologySpread && !pod.spread.is_empty())
             && !placer.devices().affects_other_nodes(uid);
-        let exclusive = repelling.filter(|term| selects_itself(term, pod));
+        let exclusive = repelling.filter(|term| pod.is_selected_by_own(term));
 
         Ok(Self {
             pods: Vec::new(),
@@ -101,7 +73,7 @@ impl Shape {
             is_unpredictable: !plugins.is_empty(),
             is_greedy_optimal,
             depends_on: Vec::new(),
-            exclusive_keys: exclusive.map(|term| text(&term["topologyKey"]).to_owned()).collect(),
+            exclusive_keys: exclusive.map(|term| term.topology_key.clone()).collect(),
         })
     }
 
@@ -116,16 +88,17 @@ impl Shape {
 
     /// Returns the topology keys of its terms, except the host name.
     pub(super) fn topology_keys(&self) -> impl Iterator<Item = &str> {
-        terms(self.class.pod()).map(|term| text(&term["topologyKey"])).filter(|key| *key != HOSTNAME)
+        self.class.relations().terms().map(|term| term.topology_key.as_str()).filter(|key| *key != HOSTNAME)
     }
 
     fn is_attracted_by(&self, other: &Self) -> bool {
-        let pod = self.class.pod();
-        let affinity = required(pod, "podAffinity");
+        let pod = self.class.relations();
+        let other = other.class.relations();
+
         // A pod with the same affinity goes only where this one could go already.
-        let is_peer = affinity == required(other.class.pod(), "podAffinity")
-            && affinity.iter().all(|term| selects_itself(term, pod));
-        !is_peer && affinity.iter().any(|term| may_select(term, other.class.pod()))
+        let is_peer =
+            pod.affinity == other.affinity && pod.affinity.iter().all(|term| pod.is_selected_by_own(term));
+        !is_peer && pod.affinity.iter().any(|term| other.may_be_selected_by(term))
     }
 }
 
@@ -164,14 +137,7 @@ pub(super) fn of(
 
 /// Returns the label keys that the terms of these classes use.
 fn selected_labels<'a>(classes: impl Iterator<Item = &'a PodClass>) -> BTreeSet<&'a str> {
-    let mut keys = BTreeSet::new();
-    for term in classes.flat_map(|class| terms(class.pod())) {
-        let selector = &term["labelSelector"];
-        keys.extend(selector["matchLabels"].as_object().into_iter().flatten().map(|(key, _)| key.as_str()));
-        keys.extend(items(&selector["matchExpressions"]).map(|it| text(&it["key"])));
-        keys.extend(items(&term["matchLabelKeys"]).chain(items(&term["mismatchLabelKeys"])).map(text));
-    }
-    keys
+    classes.flat_map(|class| class.relations().terms()).flat_map(Term::label_keys).collect()
 }
 
 /// Returns what plugins read of a pod, without what only names it.
