@@ -1,12 +1,14 @@
 //! The records of pods and nodes, and how they are merged.
 
+use crate::node::NodeState;
 use crate::objects::ContextObject;
+use crate::pod::PodView;
 use crate::reduce;
-use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::raw::JsonText;
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_types::Decode;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::json;
 use std::collections::HashMap;
 
 /// Milliseconds since 1970-01-01T00:00:00Z.
@@ -160,8 +162,10 @@ impl History {
 
     /// Adds a pod with the times that its object gives, which are whole seconds.
     pub fn add_pod(&mut self, pod: &Object) {
-        if Stage::of(pod) != Stage::Gated {
-            self.add_record(pod, PodRecord::of(pod));
+        if Stage::of(pod) != Stage::Gated
+            && let Some(record) = PodRecord::of(pod)
+        {
+            self.add_record(pod, record);
         }
     }
 
@@ -183,7 +187,8 @@ impl History {
                 ..PodRecord::default()
             }
         } else {
-            PodRecord::of(pod)
+            let Some(record) = PodRecord::of(pod) else { return };
+            record
         };
         if from != Some(Stage::Bound) {
             record.bound = string(pod, "spec.nodeName").map(|node| (at, node));
@@ -207,33 +212,41 @@ impl History {
 
     /// Adds the state of a node at a time.
     pub fn add_node(&mut self, node: &Object, is_deleted: bool, at: Millis) {
-        let value = node.to_unmanaged_value();
-        let created = time(&value["metadata"]["creationTimestamp"]).unwrap_or(at);
-        let state = (!is_deleted).then(|| JsonText::from(&reduce::node(&value)));
+        let state = match (!is_deleted).then(|| NodeState::decode(node)).transpose() {
+            Ok(state) => state,
+            Err(error) => return tracing::warn!(error = %ErrorChain(&error), "a node is not recorded"),
+        };
+        let state = state.map(|mut state| {
+            // Annotations can hold anything.
+            state.metadata.annotations = None;
+            JsonText::from(&json!(state))
+        });
+
+        let created = created_at(node).unwrap_or(at);
         self.index.bytes += RECORD_BYTES + state.as_ref().map_or(0, |state| state.get().len());
         self.nodes.push(NodeRecord { name: node.name().to_owned(), at, created, state });
     }
 }
 
 impl PodRecord {
-    fn of(pod: &Object) -> Self {
-        let value = pod.to_unmanaged_value();
-        let status = &value["status"];
-        let arrived = time(&value["metadata"]["creationTimestamp"]).unwrap_or_default();
-        let since = scheduled_at(status).unwrap_or(arrived);
-        let node = Some(text(&value["spec"]["nodeName"])).filter(|node| !node.is_empty());
-        let ended = (Stage::of(pod) == Stage::Ended).then(|| finished_at(status).unwrap_or(since).max(since));
-        Self {
+    fn of(pod: &Object) -> Option<Self> {
+        let view = PodView::of(pod)?;
+        let arrived = created_at(pod).unwrap_or_default();
+        let since = view.scheduled_at().unwrap_or(arrived);
+        let ended = (Stage::of(pod) == Stage::Ended).then(|| view.finished_at().unwrap_or(since).max(since));
+        let node = Some(view.spec.node_name).filter(|node| !node.is_empty());
+
+        Some(Self {
             uid: pod.uid().to_owned(),
             name: pod.name().to_owned(),
             template: 0,
             arrived,
-            bound: node.map(|node| (since, node.to_owned())),
+            bound: node.map(|node| (since, node)),
             ended,
             completed: ended.is_some() && !pod.is_being_deleted(),
             pinned: pod.controller_ref().is_some_and(|owner| &*owner.kind == "Node"),
             ..Self::default()
-        }
+        })
     }
 }
 
@@ -264,27 +277,13 @@ fn string(object: &Object, path: &str) -> Option<String> {
     serde_json::from_slice(&object.written(path)?).ok().filter(|text: &String| !text.is_empty())
 }
 
-pub(crate) fn scheduled_at(status: &Value) -> Option<Millis> {
-    let scheduled =
-        items(&status["conditions"]).find(|c| c["type"] == "PodScheduled" && c["status"] == "True")?;
-    time(&scheduled["lastTransitionTime"])
-}
-
-pub(crate) fn finished_at(status: &Value) -> Option<Millis> {
-    let times =
-        items(&status["containerStatuses"]).filter_map(|c| time(&c["state"]["terminated"]["finishedAt"]));
-    // Runtimes report 1970 for some containers that never ran.
-    times.max().filter(|time| *time > 0)
-}
-
-pub(crate) fn time(value: &Value) -> Option<Millis> {
-    Some(value.as_str()?.parse::<jiff::Timestamp>().ok()?.as_millisecond())
+pub(crate) fn created_at(object: &Object) -> Option<Millis> {
+    Some(object.meta().creation_timestamp.parse::<jiff::Timestamp>().ok()?.as_millisecond())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn pod(node: &str, phase: &str) -> Object {
         Object::from_value(&json!({

@@ -6,12 +6,14 @@
 //!
 //! The [`Observer`] writes the same records to a [`mod@file`], from any cluster that it can read.
 //!
-//! Only the fields in [`reduce`] are recorded. They never include commands, environment or volumes.
+//! Only the fields in [`reduce`] and [`node`] are recorded. They never include commands, environment or volumes.
 #![forbid(unsafe_code)]
 
 pub mod file;
 mod history;
+pub mod node;
 pub mod objects;
+mod pod;
 mod recorder;
 pub mod reduce;
 pub mod segment;

@@ -1,6 +1,7 @@
 //! The objects besides pods and nodes that a replay needs, and their recorded fields.
 
 use orlop_apimachinery::Object;
+use orlop_types::nullable;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -37,6 +38,36 @@ pub struct ContextObject {
     pub resource: String,
     /// Its recorded fields.
     pub object: Value,
+}
+
+impl ContextObject {
+    /// Reads the fields that identify the object.
+    ///
+    /// # Errors
+    /// If one of them is not a string.
+    pub fn identity(&self) -> Result<Identity<'_>, serde_json::Error> {
+        #[derive(Deserialize)]
+        struct Head<'a> {
+            #[serde(borrow, default)]
+            metadata: Identity<'a>,
+        }
+        Head::deserialize(&self.object).map(|head| head.metadata)
+    }
+}
+
+/// A part of an object's metadata. A field that is not recorded is empty.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Identity<'a> {
+    /// `namespace`
+    #[serde(borrow, deserialize_with = "nullable")]
+    pub namespace: &'a str,
+    /// `name`
+    #[serde(borrow, deserialize_with = "nullable")]
+    pub name: &'a str,
+    /// `uid`
+    #[serde(borrow, deserialize_with = "nullable")]
+    pub uid: &'a str,
 }
 
 /// A recorded resource.

@@ -14,6 +14,7 @@ use archive::Archive;
 use futures::future::BoxFuture;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
+use orlop_types::resources::{NODES, PODS};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,8 +22,6 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 /// How long changes are collected before they are written.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The number of changes at which they are written early, because each keeps an object in memory.

@@ -1,8 +1,7 @@
-//! The fields of pods and nodes that are recorded. Everything else is left out.
+//! The fields of pods that are recorded. Everything else is left out.
 
 use orlop_apimachinery::raw::{self, JsonText};
 use orlop_batch::SUBMISSION_ANNOTATION;
-use serde_json::{Value, json};
 use std::borrow::Cow;
 
 /// The paths of a pod that are recorded in full, in the form that plugin manifests use.
@@ -98,25 +97,10 @@ fn is_switch_or_count(value: &str) -> bool {
     matches!(value, "true" | "false") || (value.len() <= 4 && value.parse::<u16>().is_ok())
 }
 
-/// Returns the recorded fields of a node, without its name.
-#[must_use]
-pub fn node(node: &Value) -> Value {
-    let taint =
-        |taint: &Value| json!({ "key": taint["key"], "value": taint["value"], "effect": taint["effect"] });
-    let taints: Vec<Value> = orlop_apimachinery::json::items(&node["spec"]["taints"]).map(taint).collect();
-    json!({
-        "metadata": { "labels": node["metadata"]["labels"] },
-        "spec": { "taints": taints, "unschedulable": node["spec"]["unschedulable"] == true },
-        "status": {
-            "allocatable": node["status"]["allocatable"],
-            "declaredFeatures": node["status"]["declaredFeatures"],
-        },
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
     #[test]
     fn a_template_has_no_commands_environment_volumes_or_texts_of_annotations() {

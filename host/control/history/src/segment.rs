@@ -3,13 +3,13 @@
 use crate::history::{History, Millis};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use orlop_apimachinery::{Gvr, Object};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use orlop_apimachinery::Object;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::resources::SCHEDULING_HISTORIES;
+use orlop_types::{Kind, kind};
+use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 
-/// The resource of segments.
-pub static RESOURCE: Gvr = Gvr::new("orlop.dev", "v1", "schedulinghistories");
 /// The format that this release writes, and the newest that it reads.
 const FORMAT: u32 = 1;
 /// The maximum size of a segment's JSON. The recorder stays far below it.
@@ -27,13 +27,31 @@ pub enum SegmentError {
     Damaged(#[source] io::Error),
 }
 
-#[derive(Deserialize)]
-struct Stored {
-    format: u32,
-    data: String,
-    from: jiff::Timestamp,
-    until: jiff::Timestamp,
+/// A segment as the API stores it. It is cluster-scoped, and never changes.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SchedulingHistory {
+    #[serde(skip_deserializing)]
+    api_version: &'static str,
+    #[serde(skip_deserializing)]
+    kind: &'static str,
+    /// Its names sort in the order in which the segments were written.
+    #[serde(default)]
+    pub metadata: ObjectMeta,
+    /// The version of the format of `data`.
+    pub format: u32,
+    /// The time of its first change.
+    pub from: jiff::Timestamp,
+    /// The time of its last change.
+    pub until: jiff::Timestamp,
+    /// The number of pods that it mentions.
+    #[serde(default)]
+    pub pods: usize,
+    /// See the module.
+    pub data: String,
 }
+
+kind!(SchedulingHistory, SCHEDULING_HISTORIES, metadata);
 
 /// The contents of a segment.
 #[derive(Debug)]
@@ -61,15 +79,20 @@ impl Segment {
     ///
     /// # Errors
     /// If the compressor has no memory.
-    pub(crate) fn encode(&self, sequence: Millis) -> io::Result<Value> {
+    pub(crate) fn encode(&self, sequence: Millis) -> io::Result<SchedulingHistory> {
         let packed = zstd::bulk::compress(&serde_json::to_vec(&self.history)?, COMPRESSION_LEVEL)?;
-        let time = |at: Millis| jiff::Timestamp::from_second(at / 1000).unwrap_or_default().to_string();
-        Ok(json!({
-            "apiVersion": "orlop.dev/v1", "kind": "SchedulingHistory",
-            "metadata": { "name": format!("{sequence:014}") },
-            "format": FORMAT, "from": time(self.from), "until": time(self.until), "pods": self.history.pods.len(),
-            "data": STANDARD.encode(packed),
-        }))
+        let time = |at: Millis| jiff::Timestamp::from_second(at / 1000).unwrap_or_default();
+
+        Ok(SchedulingHistory {
+            api_version: "orlop.dev/v1",
+            kind: "SchedulingHistory",
+            metadata: ObjectMeta { name: Some(format!("{sequence:014}")), ..ObjectMeta::default() },
+            format: FORMAT,
+            from: time(self.from),
+            until: time(self.until),
+            pods: self.history.pods.len(),
+            data: STANDARD.encode(packed),
+        })
     }
 }
 
@@ -78,8 +101,8 @@ pub(crate) fn inspect(object: &Object) -> Option<(Millis, usize)> {
     unpack(object).ok().map(|(stored, json)| (stored.until.as_millisecond(), json.len()))
 }
 
-fn unpack(object: &Object) -> Result<(Stored, Vec<u8>), SegmentError> {
-    let stored: Stored = object.parse().map_err(damaged)?;
+fn unpack(object: &Object) -> Result<(SchedulingHistory, Vec<u8>), SegmentError> {
+    let stored = SchedulingHistory::from_json(&object.bytes()).map_err(damaged)?;
     if stored.format > FORMAT {
         return Err(SegmentError::NewerFormat(stored.format));
     }
@@ -99,6 +122,7 @@ fn damaged(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Segmen
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
 
     fn fixture() -> Value {
         serde_json::from_str(include_str!("../testdata/format-1/segment.json")).unwrap()

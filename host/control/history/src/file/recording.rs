@@ -3,7 +3,6 @@
 use super::{Entry, EntryKind, FileError, Header, scan};
 use crate::history::{History, Millis, NodeRecord};
 use crate::objects::ContextObject;
-use orlop_apimachinery::json::text;
 use orlop_batch::Span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -107,8 +106,13 @@ impl Merger {
             };
         }
         for context in std::mem::take(&mut history.objects) {
-            let field = |name: &str| text(&context.object["metadata"][name]).to_owned();
-            let key = [context.resource.clone(), field("namespace"), field("name"), field("uid")];
+            let key = match context.identity() {
+                Ok(it) => [context.resource.as_str(), it.namespace, it.name, it.uid].map(str::to_owned),
+                Err(error) => {
+                    tracing::warn!(resource = context.resource, %error, "ignoring a damaged object in the history");
+                    continue;
+                }
+            };
             self.objects.insert(key, context);
         }
 

@@ -2,9 +2,9 @@
 
 use super::SEGMENT_BYTES;
 use crate::history::{History, Millis};
-use crate::segment::{self, RESOURCE, Segment};
-use orlop_apimachinery::{ErrorChain, Object, Reason, Status};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, ResourceRef, WriteOptions};
+use crate::segment::{self, SchedulingHistory, Segment};
+use orlop_apimachinery::{ErrorChain, Object, Status};
+use orlop_client::{Api, ApiClient, ApiError, DynamicApi};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +52,8 @@ impl Archive {
     /// Lists the segments, and retries until that succeeds.
     pub(super) async fn open(client: Arc<dyn ApiClient>, max_bytes: u64) -> Self {
         let mut objects = loop {
-            match client.list(&RESOURCE, &ListOptions::default()).await {
-                Ok(list) => break list.items,
+            match segments(&*client).list().await {
+                Ok(objects) => break objects,
                 Err(error) => tracing::warn!(%error, "failed to list the scheduling history"),
             }
             tokio::time::sleep(RETRY).await;
@@ -96,8 +96,7 @@ impl Archive {
 
     async fn create(&self, segment: &Segment) -> Result<Stored, ApiError> {
         let body = segment.encode(self.sequence).map_err(|error| Status::internal(error.to_string()))?;
-        let (at, options) = (ResourceRef::new(&RESOURCE, "", ""), WriteOptions::default());
-        let created = self.client.create(at, body.to_string().into(), &options).await?;
+        let created = segments(&*self.client).create(&body).await?;
         Ok(Stored::of(&created))
     }
 
@@ -116,10 +115,8 @@ impl Archive {
         let first = self.stored.len() - count;
         let mut parts = Vec::new();
         for stored in self.stored.range(first..) {
-            match self.client.get(ResourceRef::new(&RESOURCE, "", &stored.name)).await {
-                Ok(object) => parts.extend(Segment::decode(&object)),
-                Err(error) if error.is_not_found() => {}
-                Err(error) => return Err(error),
+            if let Some(object) = segments(&*self.client).get_opt(&stored.name).await? {
+                parts.extend(Segment::decode(&object));
             }
         }
         let from = parts.iter().map(|part| part.from).min().unwrap_or_default();
@@ -155,16 +152,13 @@ impl Archive {
 
     async fn delete(&mut self, at: usize) -> Result<(), ApiError> {
         let Some(stored) = self.stored.get(at) else { return Ok(()) };
-        match self
-            .client
-            .delete(ResourceRef::new(&RESOURCE, "", &stored.name), &DeleteOptions::default())
-            .await
-        {
-            Err(error) if !error.is(Reason::NotFound) => Err(error),
-            _ => {
-                self.stored.remove(at);
-                Ok(())
-            }
-        }
+        segments(&*self.client).delete(&stored.name).await?;
+        self.stored.remove(at);
+        Ok(())
     }
+}
+
+/// Segments are not decoded here, because one that this release cannot read still counts towards the size.
+fn segments(client: &dyn ApiClient) -> DynamicApi<'_> {
+    Api::<SchedulingHistory>::all(client).undecoded()
 }

@@ -6,20 +6,20 @@
 mod entries;
 mod monitor;
 
-use super::{Change, INTERVAL, MAX_PENDING, NODES, PODS, Pending, node_change, now, pod_change};
+use super::{Change, INTERVAL, MAX_PENDING, Pending, node_change, now, pod_change};
 use crate::file::{EntryKind, FileError, Frame, Writer};
 use crate::history::Millis;
 use crate::objects::{KUEUE_JOBS, SCHEDULING_CONTEXT, Source, VOLCANO_JOBS};
 use monitor::WatchMonitor;
 use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, Cache, Delta, Informer, ListOptions};
+use orlop_client::{ApiClient, ApiError, Cache, Delta, DynamicApi, Informer, ListOptions};
+use orlop_types::resources::{NAMESPACES, NODES, PODS};
 use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 /// The namespace whose UID identifies a cluster.
 const SYSTEM_NAMESPACE: &str = "kube-system";
 /// How often progress is logged.
@@ -68,8 +68,11 @@ impl Observer {
             field_selector: format!("metadata.name={SYSTEM_NAMESPACE}"),
             ..ListOptions::default()
         };
-        let namespaces = client.list(&NAMESPACES, &options).await.map_err(ObserveError::Api)?;
-        let cluster = namespaces.items.first().ok_or(ObserveError::NoSystemNamespace)?.uid().to_owned();
+        let namespaces = DynamicApi::dynamic(&*client, &NAMESPACES, "")
+            .list_matching(&options)
+            .await
+            .map_err(ObserveError::Api)?;
+        let cluster = namespaces.first().ok_or(ObserveError::NoSystemNamespace)?.uid().to_owned();
 
         let writer = Arc::new(Mutex::new(Writer::open(path, &cluster, max_bytes)?));
         let sources = SCHEDULING_CONTEXT.iter().chain([&KUEUE_JOBS]).collect();

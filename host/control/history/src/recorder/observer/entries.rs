@@ -1,11 +1,11 @@
 //! Converts changes that were received over a network to an entry of the file.
 
 use crate::file::{Entry, EntryKind};
-use crate::history::{History, Millis, PodRecord, Stage, finished_at, scheduled_at, time};
+use crate::history::{History, Millis, PodRecord, Stage, created_at};
 use crate::objects::KUEUE_QUEUE_LABEL;
+use crate::pod::PodView;
 use crate::recorder::Change;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::items;
 
 /// A change that is received later than this gets the time in its object, which is in whole seconds.
 const MAX_DELAY: Millis = 5000;
@@ -35,9 +35,9 @@ fn backdate(changes: &mut [(Millis, Change)]) {
     for (at, change) in changes.iter_mut().rev() {
         let Change::Pod { object, from, to } = change else { continue };
         let own = match (*from, *to) {
-            (None, _) => time(&object.value_at("metadata.creationTimestamp")),
-            (_, Some(Stage::Bound)) => scheduled_at(&object.value_at("status")),
-            (_, Some(Stage::Ended)) => finished_at(&object.value_at("status")),
+            (None, _) => created_at(object),
+            (_, Some(Stage::Bound)) => PodView::of(object).and_then(|pod| pod.scheduled_at()),
+            (_, Some(Stage::Ended)) => PodView::of(object).and_then(|pod| pod.finished_at()),
             _ => None,
         };
         *at = own.filter(|own| *own < *at - MAX_DELAY).unwrap_or(*at).min(next);
@@ -52,15 +52,15 @@ fn backdate(changes: &mut [(Millis, Change)]) {
 /// Adds what a replay must know about the pods of other schedulers.
 fn add_details(record: &mut PodRecord, pod: &Object) {
     record.group = pod.annotation(GROUP_ANNOTATION).filter(|name| name.len() <= MAX_NAME_BYTES);
-    record.has_volume_claims = items(&pod.value_at("spec.volumes"))
-        .any(|volume| volume["persistentVolumeClaim"].is_object() || volume["ephemeral"].is_object());
-    record.has_resource_claims = items(&pod.value_at("spec.resourceClaims")).next().is_some();
-    record.preempted = items(&pod.value_at("status.conditions"))
-        .any(|condition| condition["reason"] == "PreemptionByScheduler" && condition["status"] == "True");
+    if let Some(view) = PodView::of(pod) {
+        record.has_volume_claims = view.has_volume_claims();
+        record.has_resource_claims = !view.spec.resource_claims.is_empty();
+        record.preempted = view.was_preempted();
+    }
 
     // The time behind Kueue's scheduling gate is time in its queue.
     if pod.label(KUEUE_QUEUE_LABEL).is_some()
-        && let Some(created) = time(&pod.value_at("metadata.creationTimestamp"))
+        && let Some(created) = created_at(pod)
         && created < record.arrived - MAX_DELAY
     {
         record.arrived = created;
