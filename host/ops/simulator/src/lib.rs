@@ -4,6 +4,9 @@
 //! engine, which calls the same WebAssembly modules as in a cluster, and carries out what the engine requests. The
 //! simulator makes no scheduling decision. It measures the result, and a [`Report`] compares the variants.
 //!
+//! Every input format builds the same two types, a pod template and a node state, which then get the API server's
+//! defaults. Other objects stay JSON in a [`Store`], because plugins can watch and write any kind.
+//!
 //! Invariant: a report depends only on the inputs and the seed. No result depends on a clock or on the order of a hash
 //! map.
 #![forbid(unsafe_code)]
@@ -15,6 +18,7 @@ mod experiment;
 mod input;
 mod meter;
 mod modules;
+mod pod_template;
 mod queues;
 mod report;
 mod snapshot;

@@ -3,8 +3,8 @@
 use crate::span::Span;
 use crate::workload::{ContextObject, Job, Workload};
 use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::text;
-use orlop_batch::{BATCH_QUEUES, Submission};
+use orlop_batch::Submission;
+use orlop_types::resources::BATCH_QUEUES;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ pub(crate) fn object(gvr: &Gvr, name: &str, spec: Value) -> ContextObject {
 /// Returns the names of the BatchQueues among some objects.
 pub(crate) fn names<'a>(objects: impl IntoIterator<Item = &'a ContextObject>) -> BTreeSet<&'a str> {
     let queues = objects.into_iter().filter(|object| object.resource == *BATCH_QUEUES.resource);
-    queues.map(|queue| text(&queue.object["metadata"]["name"])).collect()
+    // A queue with malformed metadata is reported when it is loaded.
+    queues.flat_map(ContextObject::identity).map(|queue| queue.name).collect()
 }
 
 impl Queued {

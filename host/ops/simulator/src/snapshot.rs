@@ -3,20 +3,26 @@
 use crate::error::Error;
 use crate::span::Span;
 use crate::workload::ContextObject;
-use orlop_apimachinery::json::{items, text};
+use orlop_apimachinery::json::items;
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
-use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, SUBMISSION_ANNOTATION};
-use orlop_client::{ApiClient, ListOptions};
+use orlop_batch::SUBMISSION_ANNOTATION;
+use orlop_client::{ApiClient, DynamicApi, ListOptions};
 use orlop_history::file::Recording;
 use orlop_history::objects::{SCHEDULING_CONTEXT, Source};
-use orlop_history::segment::{RESOURCE, Segment};
+use orlop_history::segment::Segment;
 use orlop_history::{History, Millis};
 use orlop_plugin::Manifest;
+use orlop_plugin_api::{Plugin, PluginRevision, PluginStatus, SchedulerProfile};
 use orlop_plugin_set::declarations::{Served, resolve_without_cluster};
 use orlop_plugin_set::object::unpack_text;
 use orlop_scheduler::config::renamed_file;
 use orlop_scheduler::profile_spec;
 use orlop_scheduler::projection::Projection;
+use orlop_types::resources::{
+    ADVANCE_RESERVATIONS, BATCH_QUEUES, NODES, PLUGIN_REVISIONS, PLUGINS, PODS, SCHEDULER_PROFILES,
+    SCHEDULING_HISTORIES,
+};
+use orlop_types::{Decode, DecodeError, nullable};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,9 +138,9 @@ impl Snapshot {
             is_observed: false,
         };
         this.fetch_history(client).await?;
-        for profile in list(client, "orlop.dev/v1", "schedulerprofiles", &ListOptions::default()).await? {
-            let accepted = profile.to_value()["status"]["accepted"].take();
-            this.profiles.extend(accepted.is_object().then(|| (profile.name().to_owned(), accepted)));
+        for profile in list(client, &SCHEDULER_PROFILES, &ListOptions::default()).await? {
+            let accepted = SchedulerProfile::decode(&profile)?.status.accepted.filter(Value::is_object);
+            this.profiles.extend(accepted.map(|spec| (profile.name().to_owned(), spec)));
         }
         this.replace_object_names(client).await?;
         for Source { api_version, resource, fields, .. } in &SCHEDULING_CONTEXT {
@@ -149,10 +155,10 @@ impl Snapshot {
     /// Profiles may call a plugin by the name of its object, which a simulation does not have.
     async fn replace_object_names(&mut self, client: &dyn ApiClient) -> Result<(), Error> {
         let mut aliases = BTreeMap::new();
-        for plugin in list(client, "orlop.dev/v1", "plugins", &ListOptions::default()).await? {
-            let status = plugin.value_at("status");
-            if status["kind"] == "scheduler" && self.plugins.iter().all(|other| other.name != plugin.name()) {
-                aliases.insert(plugin.name().to_owned(), text(&status["plugin"]).to_owned());
+        for plugin in list(client, &PLUGINS, &ListOptions::default()).await? {
+            let status = PluginStatus::of(&plugin)?;
+            if status.kind == "scheduler" && self.plugins.iter().all(|other| other.name != plugin.name()) {
+                aliases.insert(plugin.name().to_owned(), status.plugin);
             }
         }
 
@@ -243,7 +249,7 @@ impl Snapshot {
     ) -> Result<(), Error> {
         let projection =
             Projection::new(fields.iter().copied().chain(["metadata.namespace", "metadata.name"]));
-        for object in list(client, api_version, resource, options).await? {
+        for object in list(client, &Gvr::from_api_version(api_version, resource), options).await? {
             let whole = object.to_unmanaged_value();
             let object = if fields.is_empty() { whole } else { projection.apply(&whole) };
             self.objects.push(ContextObject {
@@ -260,7 +266,7 @@ impl Snapshot {
     async fn fetch_history(&mut self, client: &dyn ApiClient) -> Result<(), Error> {
         let all = ListOptions::default();
         let mut segments = Vec::new();
-        for object in list(client, &RESOURCE.api_version(), &RESOURCE.resource, &all).await? {
+        for object in list(client, &SCHEDULING_HISTORIES, &all).await? {
             match Segment::decode(&object) {
                 Ok(segment) => segments.push(segment),
                 Err(error) => self.notes.push(format!(
@@ -283,12 +289,9 @@ impl Snapshot {
             self.from = oldest;
         }
         let mut current = History::default();
-        let pods = list(client, "v1", "pods", &all).await?;
+        let pods = list(client, &PODS, &all).await?;
         pods.iter().for_each(|pod| current.add_pod(pod));
-        list(client, "v1", "nodes", &all)
-            .await?
-            .iter()
-            .for_each(|node| current.add_node(node, false, self.until));
+        list(client, &NODES, &all).await?.iter().for_each(|node| current.add_node(node, false, self.until));
         self.scheduler_config = segments.last().and_then(|segment| segment.history.scheduler_config.clone());
         self.history = History::merge(segments.into_iter().map(|segment| segment.history).chain([current]));
 
@@ -307,52 +310,78 @@ impl Snapshot {
     }
 }
 
+/// A Plugin or a PluginRevision with its whole spec. The types of these kinds leave out the module.
+#[derive(Deserialize)]
+struct WithSpec {
+    #[serde(default)]
+    spec: Value,
+}
+
+/// The fields that the specs of both kinds have.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ModuleSpec {
+    #[serde(deserialize_with = "nullable")]
+    module: String,
+    #[serde(deserialize_with = "nullable")]
+    source: ModuleSource,
+    config: Value,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ModuleSource {
+    #[serde(deserialize_with = "nullable")]
+    inline: String,
+    #[serde(deserialize_with = "nullable")]
+    builtin: String,
+}
+
 /// Returns the active plugins of a kind, and the names of all plugins that are turned off.
 async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugin>, Vec<String>), Error> {
     let all = ListOptions::default();
-    let revisions = list(client, "orlop.dev/v1", "pluginrevisions", &all).await?;
-    let revisions: Vec<Value> = revisions.iter().map(|revision| revision.to_value()["spec"].take()).collect();
-    let (mut plugins, mut disabled) = (Vec::new(), Vec::new());
-    for object in list(client, "orlop.dev/v1", "plugins", &all).await? {
-        let plugin = object.to_value();
-        let (spec, status) = (&plugin["spec"], &plugin["status"]);
-        if spec["enabled"] == false {
-            disabled.extend(status["plugin"].as_str().map(str::to_owned));
+    let mut revisions = BTreeMap::new();
+    for object in list(client, &PLUGIN_REVISIONS, &all).await? {
+        let spec = PluginRevision::decode(&object)?.spec;
+        revisions.entry((spec.plugin, u64::try_from(spec.revision).ok())).or_insert(object);
+    }
+
+    let mut plugins = Vec::new();
+    let mut disabled = Vec::new();
+    for object in list(client, &PLUGINS, &all).await? {
+        let Plugin { spec, status, .. } = Plugin::decode(&object)?;
+        if !spec.is_enabled() {
+            disabled.extend(Some(status.plugin).filter(|name| !name.is_empty()));
             continue;
         }
-        if status["kind"] != kind || text(&status["activeDigest"]).is_empty() {
+        if status.kind != kind || status.active_digest.is_empty() {
             continue;
         }
-        let is_active = |revision: &&Value| {
-            revision["plugin"] == object.name() && revision["revision"] == status["activeRevision"]
-        };
-        let mut active = revisions.iter().find(is_active).unwrap_or(spec).clone();
+
+        let revision = revisions.get(&(object.name().to_owned(), status.active_revision));
+        let (resource, active) =
+            revision.map_or((&PLUGINS, &object), |revision| (&PLUGIN_REVISIONS, revision));
+        let unreadable = |error| DecodeError::new(resource, active, error);
+        let mut spec = active.parse::<WithSpec>().map_err(unreadable)?.spec;
         // Without the module, the simulator asks for --module, and only if a profile enables the plugin.
-        let _ = orlop_plugin_set::object::embed_module(client, &mut active).await;
-        let module = [&active["module"], &active["source"]["inline"]]
-            .into_iter()
-            .map(text)
-            .find(|module| !module.is_empty());
+        let _ = orlop_plugin_set::object::embed_module(client, &mut spec).await;
+
+        let ModuleSpec { module, source, config } = ModuleSpec::deserialize(spec).map_err(unreadable)?;
         plugins.push(ClusterPlugin {
-            name: text(&status["plugin"]).to_owned(),
-            digest: text(&status["activeDigest"]).to_owned(),
-            builtin: !text(&active["source"]["builtin"]).is_empty(),
-            config: active["config"].clone(),
-            module: module.map(str::to_owned),
+            name: status.plugin,
+            digest: status.active_digest,
+            builtin: !source.builtin.is_empty(),
+            config,
+            module: [module, source.inline].into_iter().find(|module| !module.is_empty()),
         });
     }
     Ok((plugins, disabled))
 }
 
 /// Returns the objects in the order of their names.
-async fn list(
-    client: &dyn ApiClient,
-    api_version: &str,
-    resource: &str,
-    options: &ListOptions,
-) -> Result<Vec<Arc<Object>>, Error> {
-    let list = client.list(&Gvr::from_api_version(api_version, resource), options).await;
-    let mut objects = list.map_err(|source| Error::Api { resource: resource.to_owned(), source })?.items;
+async fn list(client: &dyn ApiClient, gvr: &Gvr, options: &ListOptions) -> Result<Vec<Arc<Object>>, Error> {
+    let listed = DynamicApi::dynamic(client, gvr, "").list_matching(options).await;
+    let mut objects = listed.map_err(|source| Error::Api { resource: gvr.resource.to_string(), source })?;
     objects.sort_by(|a, b| (a.namespace(), a.name()).cmp(&(b.namespace(), b.name())));
     Ok(objects)
 }

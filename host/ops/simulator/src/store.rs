@@ -3,7 +3,6 @@
 //! It passes each change to the scheduler's engine, and to the plugins' watches that select the object, as informers do.
 //! A write is applied as it is: there is no admission, validation or authorization, and no controller reacts to it.
 
-use orlop_apimachinery::json::text;
 use orlop_apimachinery::patch::{json_patch, merge_patch};
 use orlop_apimachinery::selector::Selector;
 use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason, Status};
@@ -14,6 +13,10 @@ use orlop_scheduler::action::WriteError;
 use orlop_scheduler::engine::BatchKind;
 use orlop_scheduler::objects::WatchKey;
 use orlop_scheduler::surroundings::Surrounding;
+use orlop_types::core::v1::Pod;
+use orlop_types::nullable;
+use orlop_types::prelude::*;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -197,11 +200,13 @@ impl Store {
         node: &str,
         now: Instant,
     ) -> Result<(), Status> {
-        let mut pod = self.get(key).ok_or_else(|| not_found(key))?.to_value();
-        if !text(&pod["spec"]["nodeName"]).is_empty() {
+        let stored = self.get(key).ok_or_else(|| not_found(key))?;
+        let pod = Pod::decode(stored).map_err(|error| Status::bad_request(ErrorChain(&error).to_string()))?;
+        if pod.node_name().is_some() {
             return Err(Status::failure(Reason::Conflict, format!("pod {:?} is already bound", key.name)));
         }
 
+        let mut pod = stored.to_value();
         merge_patch(&mut pod, &json!({ "spec": { "nodeName": node } }));
         self.set_value(engine, key, &pod, now)
     }
@@ -215,7 +220,7 @@ impl Store {
     }
 
     pub(crate) fn apply(&mut self, engine: &mut Engine, write: &Write, now: Instant) -> Result<(), Status> {
-        let name = self.name_of(write);
+        let name = self.name_of(write)?;
         let Write { api_version, resource, namespace, .. } = write;
         let key = ObjectKey { api_version, resource, namespace, name: &name };
 
@@ -236,7 +241,7 @@ impl Store {
                 self.replace(engine, key, write.body.clone(), now)
             }
             (.., None) => Err(not_found(key)),
-            (Op::Create, "binding", _) => self.bind(engine, key, text(&write.body["target"]["name"]), now),
+            (Op::Create, "binding", _) => self.bind(engine, key, binding_target(write)?, now),
             (Op::Create, "eviction", _) | (Op::Delete, ..) => {
                 self.set(engine, key, None, now);
                 Ok(())
@@ -247,15 +252,14 @@ impl Store {
         }
     }
 
-    fn name_of(&mut self, write: &Write) -> String {
-        let metadata = &write.body["metadata"];
-        let name = if write.name.is_empty() { text(&metadata["name"]) } else { &write.name };
+    fn name_of(&mut self, write: &Write) -> Result<String, Status> {
+        let Names { name, generate_name } = Names::of(write)?;
         if !name.is_empty() || write.op != Op::Create {
-            return name.to_owned();
+            return Ok(name.to_owned());
         }
 
         self.generated_names += 1;
-        format!("{}{}", text(&metadata["generateName"]), self.generated_names)
+        Ok(format!("{generate_name}{}", self.generated_names))
     }
 
     fn delete_collection(&mut self, engine: &mut Engine, collection: ObjectKey<'_>, now: Instant) {
@@ -313,6 +317,46 @@ fn notify_engine(engine: &mut Engine, key: ObjectKey<'_>, object: Option<&Arc<Ob
             }
         }
     }
+}
+
+/// The fields by which a write or its body names an object.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Names<'a> {
+    #[serde(borrow, deserialize_with = "nullable")]
+    pub(crate) name: &'a str,
+    #[serde(borrow, deserialize_with = "nullable")]
+    generate_name: &'a str,
+}
+
+impl<'a> Names<'a> {
+    pub(crate) fn of(write: &'a Write) -> Result<Self, Status> {
+        #[derive(Default, Deserialize)]
+        #[serde(default, rename_all = "camelCase")]
+        struct Body<'a> {
+            #[serde(borrow, deserialize_with = "nullable")]
+            metadata: Names<'a>,
+        }
+
+        if !write.name.is_empty() || !write.body.is_object() {
+            return Ok(Self { name: &write.name, generate_name: "" });
+        }
+        Ok(Body::deserialize(&write.body).map_err(|error| Status::bad_request(error.to_string()))?.metadata)
+    }
+}
+
+/// Returns the node that the body of a Binding names.
+pub(crate) fn binding_target(write: &Write) -> Result<&str, Status> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Binding<'a> {
+        #[serde(borrow, deserialize_with = "nullable")]
+        target: Names<'a>,
+    }
+
+    let binding =
+        Binding::deserialize(&write.body).map_err(|error| Status::bad_request(error.to_string()))?;
+    Ok(binding.target.name)
 }
 
 /// Parses a plugin's write and applies it. An error that the plugin ignores is dropped.

@@ -2,14 +2,17 @@
 
 use crate::defaults::complete_pod;
 use crate::input::InputError;
+use crate::pod_template::{Container, PodTemplate, Resources};
 use crate::span::{MAX_TIME, Millis, from_seconds, to_seconds};
-use orlop_apimachinery::json::text;
+use orlop_apimachinery::ObjectMeta;
 use orlop_apimachinery::protocol::gpu;
 use orlop_batch::Submission;
+use orlop_history::node::NodeState;
 pub(crate) use orlop_history::objects::ContextObject;
-use orlop_scheduler::resources::{Amounts, pod_requests};
-use serde_json::{Map, Value, json};
-use std::collections::HashMap;
+use orlop_scheduler::resources::{AmountList, Amounts, pod_requests};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The maximum number of pods in a workload.
@@ -91,8 +94,8 @@ pub(crate) struct Job {
 pub(crate) struct NodeEvent {
     pub(crate) at: Millis,
     pub(crate) name: String,
-    /// A Node, whose name need not be set.
-    pub(crate) node: Option<Value>,
+    /// `None` if it disappears.
+    pub(crate) node: Option<NodeState>,
 }
 
 /// See the module.
@@ -121,20 +124,25 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// Returns the number of a template, and adds it if it is new.
-    pub(crate) fn template(&mut self, pod: &Value, usage: Option<Usage>) -> Result<usize, InputError> {
+    pub(crate) fn template(
+        &mut self,
+        pod: &impl Serialize,
+        usage: Option<Usage>,
+    ) -> Result<usize, InputError> {
+        let pod = json!(pod);
         let key = (pod.to_string(), usage);
         if let Some(known) = self.known_templates.get(&key) {
             return Ok(*known);
         }
 
-        let mut pod = pod.clone();
-        complete_pod(&mut pod).map_err(|error| InputError::new(format!("a pod is invalid: {error}")))?;
+        let invalid = |error: &dyn std::fmt::Display| InputError::new(format!("a pod is invalid: {error}"));
+        let pod = complete_pod(pod).map_err(|error| invalid(&error))?;
 
         let number = self.templates.len();
         self.templates.push(Template {
             pod: pod.to_string().into(),
-            namespace: text(&pod["metadata"]["namespace"]).to_owned(),
-            requests: pod_requests(&pod).exact,
+            namespace: ObjectMeta::from_value(&pod).map_err(|error| invalid(&error))?.namespace.into(),
+            requests: pod_requests(&pod).map_err(|error| invalid(&error))?.exact,
             gpu_fraction: gpu::fraction(&pod).ok().flatten().unwrap_or(0),
             usage,
         });
@@ -188,26 +196,38 @@ impl Workload {
 }
 
 /// Returns a pod with one container. Requests of 0 are left out.
-pub(crate) fn pod(namespace: &str, requests: &Amounts, gpu_fraction: u16) -> Value {
-    let mut pod = json!({
-        "metadata": { "namespace": namespace },
-        "spec": { "containers": [{ "name": "main", "resources": { "requests": quantities(requests) } }] },
-    });
+pub(crate) fn pod(namespace: &str, requests: &Amounts, gpu_fraction: u16) -> PodTemplate {
+    let resources = Resources { requests: Some(quantities(requests)), ..Resources::default() };
+    let container =
+        Container { name: Some("main".to_owned()), resources: Some(resources), ..Container::default() };
+
+    let mut pod = PodTemplate::default();
+    pod.metadata.namespace = Some(namespace.to_owned());
+    pod.spec.containers = Some(vec![container]);
     if gpu_fraction > 0 {
-        pod["metadata"]["labels"][gpu::FRACTION_LABEL] = format!("0.{gpu_fraction:03}").into();
+        pod.labels_mut().insert(gpu::FRACTION_LABEL.to_owned(), format!("0.{gpu_fraction:03}"));
     }
     pod
 }
 
 /// Returns a node that offers these resources. Without a limit on pods, it gets the kubelet's default.
-pub(crate) fn node(name: &str, allocatable: &Amounts) -> Value {
+pub(crate) fn node(name: &str, allocatable: &Amounts) -> NodeState {
     let mut allocatable = quantities(allocatable);
-    allocatable.entry("pods").or_insert("110".into());
-    json!({ "metadata": { "labels": { HOSTNAME_LABEL: name } }, "status": { "allocatable": allocatable } })
+    allocatable.entry("pods".to_owned()).or_insert("110".into());
+
+    let mut node = NodeState::default();
+    node.labels_mut().insert(HOSTNAME_LABEL.to_owned(), name.to_owned());
+    node.status.allocatable = Some(allocatable);
+    node
+}
+
+/// Returns what a node offers, in the scheduler's units.
+pub(crate) fn offered(node: &NodeState) -> Amounts {
+    AmountList::from(node.status.allocatable.clone().unwrap_or_default()).0
 }
 
 /// Converts amounts in the scheduler's units to a resource list.
-fn quantities(amounts: &Amounts) -> Map<String, Value> {
+fn quantities(amounts: &Amounts) -> BTreeMap<String, Value> {
     let quantity =
         |name: &str, amount: i64| if name == "cpu" { format!("{amount}m") } else { amount.to_string() };
     amounts

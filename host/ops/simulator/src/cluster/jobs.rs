@@ -7,13 +7,14 @@ use super::pod::{NewPod, running};
 use super::{Cluster, Event};
 use crate::error::Error;
 use crate::meter::{Disruption, Holding};
+use crate::pod_template::controller;
 use crate::span::{Millis, SECOND};
 use crate::workload::{End, Job};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::gpu;
 use orlop_batch::{JOB_LABEL, SUBMISSION_ANNOTATION, Submission};
 use orlop_scheduler::pod::Uid;
-use serde_json::{Value, json};
+use orlop_types::meta::v1::Time;
 use std::sync::Arc;
 
 /// The `schedulerName` of pods that are bound as they were recorded.
@@ -51,7 +52,9 @@ fn is_measured(job: &Job) -> bool {
 /// Marks a pod as admission marks a queued one. Without a submission, it removes the marks of a recorded pod.
 fn stamp(pod: &mut NewPod<'_>, number: usize, job: &Job, submission: Option<&Submission>) {
     let Some(submission) = submission else {
-        pod.metadata.get_mut("labels").and_then(Value::as_object_mut).map(|labels| labels.remove(JOB_LABEL));
+        if let Some(labels) = &mut pod.metadata.labels {
+            labels.remove(JOB_LABEL);
+        }
         return;
     };
     if !(job.is_queued && job.recorded.is_some()) {
@@ -60,8 +63,10 @@ fn stamp(pod: &mut NewPod<'_>, number: usize, job: &Job, submission: Option<&Sub
             None => (format!("job-{number}"), job.pods),
         };
         let submission = Submission { gang_size, ..submission.clone() };
-        pod.metadata["labels"][JOB_LABEL] = name.into();
-        pod.metadata["annotations"][SUBMISSION_ANNOTATION] = serde_json::to_string(&submission).ok().into();
+        pod.metadata.labels.get_or_insert_default().insert(JOB_LABEL.to_owned(), name);
+        let stamp =
+            serde_json::to_string(&submission).ok().map(|text| (SUBMISSION_ANNOTATION.to_owned(), text));
+        pod.metadata.annotations.get_or_insert_default().extend(stamp);
     }
     // An evicted pod is gone at once.
     pod.set_in_spec("terminationGracePeriodSeconds", 0);
@@ -72,10 +77,9 @@ impl<'a> Cluster<'a> {
         self.setup.workload.jobs.get(number)
     }
 
-    fn timestamp(&self) -> String {
+    fn timestamp(&self) -> jiff::Timestamp {
         jiff::Timestamp::from_second((self.epoch() + self.now.cast_signed()) / SECOND.cast_signed())
             .unwrap_or_default()
-            .to_string()
     }
 
     pub(super) fn arrive(&mut self, number: usize) -> Result<(), Error> {
@@ -154,15 +158,19 @@ impl<'a> Cluster<'a> {
         // In a replay, a pod can still run when its successor of the same name arrives.
         let is_taken =
             job.recorded.is_some() && !self.recorded_names.insert((template.namespace.clone(), name.clone()));
-        metadata["name"] = if is_taken { format!("{name}-{number}") } else { name }.into();
-        (metadata["uid"], metadata["creationTimestamp"]) = (Value::from(&*uid), created.into());
-        if self.setup.needs_owners && job.recorded.is_none() && metadata.get("ownerReferences").is_none() {
-            metadata["ownerReferences"] = json!([{ "apiVersion": "batch/v1", "kind": "Job", "name": job.name, "uid": number.to_string(), "controller": true }]);
+        metadata.name = Some(if is_taken { format!("{name}-{number}") } else { name });
+        metadata.uid = Some(uid.to_string());
+        metadata.creation_timestamp = Some(Time(created));
+        if self.setup.needs_owners && job.recorded.is_none() {
+            metadata
+                .owner_references
+                .get_or_insert_with(|| vec![controller("batch/v1", "Job", &job.name, number.to_string())]);
         }
         if job.pods > 1 {
-            metadata["labels"]["gang"] = format!("job-{number}").into();
-            metadata["annotations"]["gang-size"] = job.pods.to_string().into();
+            metadata.labels.get_or_insert_default().insert("gang".to_owned(), format!("job-{number}"));
+            metadata.annotations.get_or_insert_default().insert("gang-size".to_owned(), job.pods.to_string());
         }
+
         if job.recorded.as_ref().is_some_and(|recorded| recorded.is_fixed) {
             pod.set_in_spec("schedulerName", NO_SCHEDULER);
         }
@@ -175,7 +183,7 @@ impl<'a> Cluster<'a> {
 
     /// Binds a pod and starts it. Returns whether the pod exists and was not bound.
     pub(super) fn bind(&mut self, uid: &Uid, node: &str) -> bool {
-        let (started, now) = (self.timestamp(), self.now);
+        let (started, now) = (self.timestamp().to_string(), self.now);
         let Some(number) = self.node_numbers.get(node).copied().filter(|_| self.is_up(node)) else {
             return false;
         };

@@ -7,9 +7,9 @@ use crate::error::Error;
 use crate::meter::Disruption;
 use crate::span::{MINUTE, Millis, SECOND};
 use crate::store::ObjectKey;
+use crate::workload::offered;
 use orlop_scheduler::engine::{NodeUsage, WARM_UP};
 use orlop_scheduler::pod::Uid;
-use orlop_scheduler::resources::amounts;
 
 /// How long the pods of a failed node take to be replaced: their default toleration of an unreachable node.
 const REPLACEMENT_DELAY: Millis = 5 * MINUTE;
@@ -72,18 +72,14 @@ impl Cluster<'_> {
         let Some(event) = node.event.and_then(|position| self.setup.nodes.get(position)) else {
             return Ok(());
         };
-        let state = event.node.clone().filter(|_| node.failures == 0);
+        let state = event.node.as_ref().filter(|_| node.failures == 0);
         node.is_up = state.is_some();
         if state.is_none() {
             for uid in std::mem::take(&mut node.pods) {
                 self.disrupt(&uid, Disruption::NodeLost, delay)?;
             }
         }
-        self.meter.set_node(
-            self.now,
-            number,
-            state.as_ref().map(|node| amounts(node.pointer("/status/allocatable"))),
-        );
+        self.meter.set_node(self.now, number, state.map(offered));
 
         let invalid = |error| Error::Invalid(format!("the node {:?} is invalid: {error}", event.name));
         let complete = |node| to_object(&complete_node(&event.name, node).map_err(invalid)?);

@@ -3,12 +3,11 @@
 use super::{Cluster, Setup};
 use crate::error::Error;
 use crate::store::{self, ObjectKey};
-use orlop_apimachinery::json::text;
 use orlop_apimachinery::{ErrorChain, Object, Reason, Status};
-use orlop_batch::ADVANCE_RESERVATIONS;
 use orlop_client::write::{Op, Write};
 use orlop_scheduler::action::WriteError;
 use orlop_scheduler::pod::Uid;
+use orlop_types::resources::ADVANCE_RESERVATIONS;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -25,7 +24,8 @@ impl Cluster<'_> {
         let now = self.instant();
 
         let implied = queued.implied_queues(workload);
-        for context in workload.objects.iter().chain(&implied).chain(queues.iter().map(|queue| &queue.0)) {
+        for context in workload.objects.iter().chain(&implied).chain(queues.iter().map(|queue| &queue.object))
+        {
             let object = to_object(&context.object)?;
             let key = ObjectKey::of(&context.api_version, &context.resource, &object);
             self.store.set(&mut self.engine, key, Some(object.clone()), now);
@@ -65,7 +65,7 @@ impl Cluster<'_> {
     }
 
     fn write_pod(&mut self, write: &Write, uid: &Uid) -> Result<(), Status> {
-        let name = if write.name.is_empty() { text(&write.body["metadata"]["name"]) } else { &write.name };
+        let name = store::Names::of(write)?.name;
         let Some(pod) = self
             .pods
             .get_mut(uid)
@@ -74,7 +74,7 @@ impl Cluster<'_> {
             return Err(unsupported("a write to a pod other than the one being placed"));
         };
         match (write.op, write.subresource.as_str()) {
-            (Op::Create, "binding") => match self.bind(uid, text(&write.body["target"]["name"])) {
+            (Op::Create, "binding") => match self.bind(uid, store::binding_target(write)?) {
                 true => Ok(()),
                 false => Err(Status::failure(
                     Reason::Conflict,

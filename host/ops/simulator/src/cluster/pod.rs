@@ -4,16 +4,18 @@
 
 use crate::defaults::complete_pod;
 use crate::error::Error;
+use crate::pod_template::PodTemplate;
 use crate::workload::{GPU, Template};
 use orlop_apimachinery::protocol::gpu;
 use orlop_apimachinery::{ErrorChain, Object, raw};
-use serde_json::Value;
+use orlop_types::meta::v1::ObjectMeta;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// A pod that is being created.
 pub(super) struct NewPod<'a> {
     template: &'a [u8],
-    pub(super) metadata: Value,
+    pub(super) metadata: ObjectMeta,
     spec: Vec<u8>,
 }
 
@@ -29,7 +31,7 @@ impl<'a> NewPod<'a> {
     }
 
     pub(super) fn build(self) -> Result<Arc<Object>, Error> {
-        let metadata = self.metadata.to_string();
+        let metadata = serde_json::to_string(&self.metadata).map_err(|error| invalid(&error))?;
         let parts = [("metadata", Some(metadata.as_bytes())), ("spec", Some(&self.spec))];
         let pod = Object::from_json(raw::with_members(self.template, &parts).into());
         pod.map(Arc::new).map_err(|error| invalid(&error))
@@ -48,13 +50,16 @@ pub(super) fn running(pod: &Object, node: &str, started: &str) -> Arc<Object> {
 
 /// Returns a template's pod, which requests a whole GPU instead of a fraction.
 pub(super) fn with_whole_gpu(template: &Template) -> Result<Arc<str>, Error> {
-    let mut pod: Value = serde_json::from_str(&template.pod).map_err(|error| invalid(&error))?;
-    if let Some(labels) = pod["metadata"]["labels"].as_object_mut() {
+    let mut pod: PodTemplate = serde_json::from_str(&template.pod).map_err(|error| invalid(&error))?;
+    if let Some(labels) = &mut pod.metadata.labels {
         labels.remove(gpu::FRACTION_LABEL);
     }
-    pod["spec"]["containers"][0]["resources"]["requests"][GPU] = "1".into();
+    if let Some(container) = pod.spec.containers.iter_mut().flatten().next() {
+        let requests = container.resources.get_or_insert_default().requests.get_or_insert_default();
+        requests.insert(GPU.to_owned(), "1".into());
+    }
 
-    complete_pod(&mut pod).map_err(|error| invalid(&error))?;
+    let pod = complete_pod(json!(pod)).map_err(|error| invalid(&error))?;
     Ok(pod.to_string().into())
 }
 

@@ -30,7 +30,7 @@ pub(super) fn nodes(text: &str) -> Result<Vec<NodeEvent>, InputError> {
         allocatable.insert("pods".to_owned(), 10_000);
         let mut node = node(&name, &allocatable);
         if let Some(model) = model.map(|model| row.text(model)).filter(|model| !model.is_empty()) {
-            node["metadata"]["labels"][MODEL_LABEL] = dns_label(model).into();
+            node.labels_mut().insert(MODEL_LABEL.to_owned(), dns_label(model));
         }
         nodes.push(NodeEvent { at: 0, name, node: Some(node) });
         Ok(())
@@ -69,8 +69,9 @@ pub(super) fn parse(
             let values: Vec<String> = models.split('|').map(dns_label).collect();
             let terms =
                 json!([{ "matchExpressions": [{ "key": MODEL_LABEL, "operator": "In", "values": values }] }]);
-            pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                json!({ "nodeSelectorTerms": terms });
+            let required =
+                json!({ "requiredDuringSchedulingIgnoredDuringExecution": { "nodeSelectorTerms": terms } });
+            pod.spec.affinity = Some(json!({ "nodeAffinity": required }));
         }
         let (arrival, end) = times.map_or(Ok((0, End::Never)), |times| life(row, times, scheduled))?;
         let name = dns_label(row.text(name)).into();

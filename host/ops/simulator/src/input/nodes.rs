@@ -2,12 +2,38 @@
 
 use super::scenario::NodeGroup;
 use super::{InputError, alibaba, table};
-use crate::workload::{MAX_NODES, NodeEvent};
-use orlop_apimachinery::json::{items, text};
-use orlop_scheduler::resources::{Amounts, amounts};
+use crate::workload::{MAX_NODES, NodeEvent, offered};
+use orlop_history::node::NodeState;
+use orlop_scheduler::resources::Amounts;
+use orlop_types::{Decode, nullable};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::de::IgnoredAny;
+use serde_json::Value;
 use std::collections::BTreeSet;
+
+/// The fields that tell the YAML formats apart.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Document {
+    kind: Value,
+    items: Value,
+    nodes: Option<IgnoredAny>,
+}
+
+/// An item of a list of nodes.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Item {
+    #[serde(deserialize_with = "nullable")]
+    metadata: Name,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Name {
+    #[serde(deserialize_with = "nullable")]
+    name: String,
+}
 
 pub(super) fn parse(file: &str) -> Result<Vec<NodeEvent>, InputError> {
     #[derive(Deserialize)]
@@ -18,11 +44,15 @@ pub(super) fn parse(file: &str) -> Result<Vec<NodeEvent>, InputError> {
         alibaba::nodes(file)?
     } else {
         let value: Value = orlop_yaml::from_str(file).map_err(InputError::new)?;
-        if value["items"].is_array() {
-            items(&value["items"]).map(from_object).collect::<Result<_, _>>()?
-        } else if value["kind"] == "Node" {
+        let document = match value.is_object() {
+            true => Document::deserialize(&value).map_err(InputError::new)?,
+            false => Document::default(),
+        };
+        if let Value::Array(items) = &document.items {
+            items.iter().map(from_object).collect::<Result<_, _>>()?
+        } else if document.kind == "Node" {
             vec![from_object(&value)?]
-        } else if value.get("nodes").is_some() {
+        } else if document.nodes.is_some() {
             NodeGroup::expand(&orlop_yaml::from_str::<Groups>(file).map_err(InputError::new)?.nodes)?
         } else {
             return Err(InputError::new(
@@ -35,15 +65,20 @@ pub(super) fn parse(file: &str) -> Result<Vec<NodeEvent>, InputError> {
 }
 
 fn from_object(node: &Value) -> Result<NodeEvent, InputError> {
-    let name = text(&node["metadata"]["name"]);
-    if name.is_empty() || !node["status"]["allocatable"].is_object() {
+    let name = Item::deserialize(node)
+        .map_err(|error| InputError::new(format!("an item is not a Node: {error}")))?
+        .metadata
+        .name;
+    let mut state = NodeState::from_manifest(node)
+        .map_err(|error| InputError::new(format!("the node {name:?} is invalid: {error}")))?;
+    if name.is_empty() || state.status.allocatable.is_none() {
         return Err(InputError::new(format!(
             "the item {name:?} is not a Node with a name and status.allocatable"
         )));
     }
-    let mut kept = orlop_history::reduce::node(node);
-    kept["metadata"]["annotations"] = node["metadata"].get("annotations").cloned().unwrap_or(json!({}));
-    Ok(NodeEvent { at: 0, name: name.to_owned(), node: Some(kept) })
+
+    state.metadata.annotations.get_or_insert_default();
+    Ok(NodeEvent { at: 0, name, node: Some(state) })
 }
 
 /// Rejects an empty or huge cluster, and repeated names.
@@ -60,7 +95,7 @@ pub(super) fn check(nodes: &[NodeEvent]) -> Result<(), InputError> {
 
 /// Returns what each node offers.
 pub(super) fn allocatable(nodes: &[NodeEvent]) -> impl Iterator<Item = Amounts> {
-    nodes.iter().filter_map(|event| Some(amounts(event.node.as_ref()?.pointer("/status/allocatable"))))
+    nodes.iter().filter_map(|event| event.node.as_ref().map(offered))
 }
 
 /// Returns the largest amount of a resource that one node offers.

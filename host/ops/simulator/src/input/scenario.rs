@@ -10,10 +10,12 @@ use crate::span::{EPOCH, Span};
 use crate::variant::Variant;
 use crate::workload::{ContextObject, MAX_NODES, NodeEvent, Workload, ZONE_LABEL, node};
 pub use cluster::ScenarioCluster;
-use orlop_apimachinery::json::text;
+use orlop_apimachinery::patch::merge_patch;
+use orlop_types::nullable;
 pub use queues::Queue;
 use queues::Reservation;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use values::{Amount, Labels, Name, Resources, check_fields};
@@ -59,7 +61,7 @@ pub(super) struct NodeGroup {
     taints: Vec<Taint>,
 }
 
-#[derive(Debug, Deserialize, serde::Serialize)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Taint {
     key: String,
@@ -68,11 +70,59 @@ struct Taint {
     effect: Effect,
 }
 
-#[derive(Debug, Deserialize, serde::Serialize)]
+#[derive(Debug, Deserialize)]
 enum Effect {
     NoSchedule,
     PreferNoSchedule,
     NoExecute,
+}
+
+impl Taint {
+    fn on_node(&self) -> orlop_history::node::Taint {
+        let effect = match self.effect {
+            Effect::NoSchedule => "NoSchedule",
+            Effect::PreferNoSchedule => "PreferNoSchedule",
+            Effect::NoExecute => "NoExecute",
+        };
+        orlop_history::node::Taint {
+            effect: effect.to_owned(),
+            key: self.key.clone(),
+            value: Some(self.value.clone()),
+        }
+    }
+}
+
+/// What is checked of every object.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Header {
+    #[serde(deserialize_with = "nullable")]
+    api_version: String,
+    #[serde(deserialize_with = "nullable")]
+    kind: String,
+    #[serde(deserialize_with = "nullable")]
+    metadata: HeaderMetadata,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct HeaderMetadata {
+    #[serde(deserialize_with = "nullable")]
+    name: String,
+    namespace: Option<IgnoredAny>,
+}
+
+/// The field that a PodDisruptionBudget must have.
+#[derive(Deserialize)]
+struct Budget {
+    #[serde(rename = "status")]
+    _status: BudgetStatus,
+}
+
+#[derive(Deserialize)]
+struct BudgetStatus {
+    #[serde(rename = "disruptionsAllowed")]
+    _disruptions_allowed: i64,
 }
 
 /// An object with its `apiVersion` and `kind`.
@@ -104,11 +154,14 @@ impl TryFrom<Value> for Manifest {
     type Error = InputError;
 
     fn try_from(mut object: Value) -> Result<Self, InputError> {
-        let (api_version, kind) =
-            (text(&object["apiVersion"]).to_owned(), text(&object["kind"]).to_lowercase());
-        if api_version.is_empty() || kind.is_empty() || text(&object["metadata"]["name"]).is_empty() {
-            return Err(InputError::new("an object needs apiVersion, kind and metadata.name"));
+        let incomplete = || InputError::new("an object needs apiVersion, kind and metadata.name");
+        let Header { api_version, kind, metadata } =
+            Header::deserialize(&object).map_err(|_| incomplete())?;
+        if api_version.is_empty() || kind.is_empty() || metadata.name.is_empty() {
+            return Err(incomplete());
         }
+
+        let kind = kind.to_lowercase();
         // As kubectl guesses it without a server.
         let resource = match kind.strip_suffix('y') {
             _ if kind == "endpoints" => kind,
@@ -121,15 +174,13 @@ impl TryFrom<Value> for Manifest {
             "pods" | "nodes" => {
                 return Err(InputError::new("describe pods in `workloads`, and nodes in `nodes`"));
             }
-            "poddisruptionbudgets" if !object["status"]["disruptionsAllowed"].is_i64() => {
+            "poddisruptionbudgets" if Budget::deserialize(&object).is_err() => {
                 return Err(InputError::new(
                     "controllers are not simulated, so a budget needs status.disruptionsAllowed",
                 ));
             }
-            "poddisruptionbudgets" | "services" | "configmaps"
-                if object["metadata"]["namespace"].is_null() =>
-            {
-                object["metadata"]["namespace"] = "default".into();
+            "poddisruptionbudgets" | "services" | "configmaps" if metadata.namespace.is_none() => {
+                merge_patch(&mut object, &json!({ "metadata": { "namespace": "default" } }));
             }
             _ => {}
         }
@@ -152,11 +203,11 @@ impl NodeGroup {
             for number in 0..count {
                 let name = format!("{}-{number}", group.name.0);
                 let mut node = node(&name, &allocatable);
-                let labels = &mut node["metadata"]["labels"];
-                labels[GROUP_LABEL] = group.name.0.as_str().into();
-                zones.next().into_iter().for_each(|zone| labels[ZONE_LABEL] = zone.0.as_str().into());
-                group.labels.0.iter().for_each(|(key, value)| labels[key] = value.as_str().into());
-                node["spec"] = json!({ "taints": group.taints });
+                let labels = node.labels_mut();
+                labels.insert(GROUP_LABEL.to_owned(), group.name.0.clone());
+                labels.extend(zones.next().map(|zone| (ZONE_LABEL.to_owned(), zone.0.clone())));
+                labels.extend(group.labels.0.clone());
+                node.spec.taints = group.taints.iter().map(Taint::on_node).collect();
                 nodes.push(NodeEvent { at: 0, name, node: Some(node) });
             }
         }
@@ -188,16 +239,16 @@ impl Scenario {
     fn add_batch_objects(&mut self, epoch_millis: i64) -> Result<(), InputError> {
         let mut seen = BTreeSet::new();
         let reservations = self.reservations.iter().map(|reservation| reservation.object(epoch_millis));
-        for object in self.queues.iter().map(|queue| Ok(queue.0.clone())).chain(reservations) {
+        for object in self.queues.iter().map(|queue| Ok(queue.object.clone())).chain(reservations) {
             let object = object?;
-            let name = text(&object.object["metadata"]["name"]);
+            let name = object.identity().map_err(InputError::new)?.name;
             if !seen.insert((object.resource.clone(), name.to_owned())) {
                 return Err(InputError::new(format!("two queues or two reservations are named {name:?}")));
             }
             self.objects.push(Manifest(object));
         }
         let defined = crate::queues::names(self.objects.iter().map(|manifest| &manifest.0));
-        let parents = self.queues.iter().filter_map(|queue| queue.0.object["spec"]["parent"].as_str());
+        let parents = self.queues.iter().map(|queue| queue.parent.as_str());
         let reserved =
             self.reservations.iter().flat_map(|reservation| &reservation.queues).map(|name| &*name.0);
         let mut used = self.workloads.iter().filter_map(Generator::queue).chain(parents).chain(reserved);

@@ -167,10 +167,7 @@ fn alibaba_pods_keep_their_fractions_models_and_run_times() {
     assert_eq!(jobs(&workload), expected);
     let shared = &workload.templates[workload.jobs[1].template];
     assert!(shared.gpu_fraction == 250 && shared.pod.contains(r#""values":["t4","p100"]"#));
-    assert_eq!(
-        workload.nodes[0].node.as_ref().unwrap()["metadata"]["labels"]["nvidia.com/gpu.product"],
-        "t4"
-    );
+    assert_eq!(workload.nodes[0].node.as_ref().unwrap().label("nvidia.com/gpu.product").unwrap(), "t4");
 }
 
 #[test]

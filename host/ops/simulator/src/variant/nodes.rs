@@ -2,18 +2,16 @@
 
 use super::{Failure, NodeChange, Variant};
 use crate::error::Error;
-use crate::workload::{HOSTNAME_LABEL, MAX_NODES, NodeEvent, ZONE_LABEL};
-use orlop_apimachinery::json::items;
+use crate::workload::{HOSTNAME_LABEL, MAX_NODES, NodeEvent, ZONE_LABEL, offered};
 use orlop_apimachinery::selector::Selector;
-use orlop_scheduler::resources::amounts;
-use serde_json::Value;
+use orlop_history::node::NodeState;
 use std::collections::{BTreeMap, BTreeSet};
 
 const CONTROL_PLANE_TAINTS: [&str; 2] =
     ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
 /// A node, with its first state.
-type Named<'a> = (&'a str, &'a Value);
+type Named<'a> = (&'a str, &'a NodeState);
 
 impl Variant {
     /// Returns the nodes of this variant, in the order of time. Failures are separate: see [`Self::outages`].
@@ -46,14 +44,10 @@ impl Variant {
             // The copies take the matching nodes in turn, and so spread over their zones.
             for (_, like) in select(&all, change)?.iter().cycle().take(change.count) {
                 let (name, mut node) = (format!("added-{added}"), (*like).clone());
-                node["metadata"]["labels"][HOSTNAME_LABEL] = name.as_str().into();
+                node.labels_mut().insert(HOSTNAME_LABEL.to_owned(), name.clone());
                 // A new node is healthy, whatever the state of its model was.
-                node["spec"]["unschedulable"] = false.into();
-                if let Some(taints) = node["spec"]["taints"].as_array_mut() {
-                    taints.retain(|taint| {
-                        !taint["key"].as_str().is_some_and(|key| key.starts_with("node.kubernetes.io/"))
-                    });
-                }
+                node.spec.unschedulable = false;
+                node.spec.taints.retain(|taint| !taint.key.starts_with("node.kubernetes.io/"));
                 nodes.push(NodeEvent { at: 0, name, node: Some(node) });
                 added += 1;
             }
@@ -93,13 +87,13 @@ fn select<'a>(all: &[Named<'a>], change: &NodeChange) -> Result<Vec<Named<'a>>, 
     Ok(by_size.into_values().max_by_key(Vec::len).unwrap_or_default())
 }
 
-fn is_worker(node: &Value) -> bool {
-    !items(&node["spec"]["taints"]).any(|taint| CONTROL_PLANE_TAINTS.iter().any(|key| taint["key"] == *key))
+fn is_worker(node: &NodeState) -> bool {
+    !node.spec.taints.iter().any(|taint| CONTROL_PLANE_TAINTS.contains(&taint.key.as_str()))
 }
 
 /// Real nodes of one type differ slightly in their memory and storage.
-fn size(node: &Value) -> String {
-    let mut size = amounts(node.pointer("/status/allocatable"));
+fn size(node: &NodeState) -> String {
+    let mut size = offered(node);
     size.remove("ephemeral-storage");
     if let Some(memory) = size.get_mut("memory") {
         *memory = memory.saturating_add(1 << 29) >> 30;
@@ -121,9 +115,8 @@ fn matching<'a>(all: &[Named<'a>], text: &str) -> Result<Vec<Named<'a>>, Error> 
         return Ok(vec![*node]);
     }
     let selector = Selector::parse(text).ok().filter(|selector| !selector.is_everything());
-    let is_selected = |(_, node): &Named<'_>| {
-        selector.as_ref().is_some_and(|s| s.matches_value(&node["metadata"]["labels"]))
-    };
+    let is_selected =
+        |(_, node): &Named<'_>| selector.as_ref().is_some_and(|s| s.matches_with(|key| node.label(key)));
     let selected: Vec<Named<'a>> = all.iter().copied().filter(is_selected).collect();
     if selected.is_empty() {
         let hint = orlop_plugin::did_you_mean(text, all.iter().map(|(name, _)| *name));

@@ -1,8 +1,9 @@
 //! Applies a variant to a history that other schedulers made.
 
 use super::Variant;
+use crate::pod_template::PodTemplate;
 use crate::workload::{NodeEvent, Workload};
-use serde_json::Value;
+use serde_json::json;
 use std::collections::BTreeSet;
 
 const DEFAULT_PROFILE: &str = "default-scheduler";
@@ -42,13 +43,13 @@ fn assign_profile(workload: &mut Workload, profiles: &BTreeSet<String>) -> Optio
     let profile = profiles.get(DEFAULT_PROFILE).or(profiles.first())?;
     let mut replaced = BTreeSet::new();
     for template in &mut workload.templates {
-        let Ok(mut pod) = serde_json::from_str::<Value>(&template.pod) else { continue };
-        let name = pod["spec"]["schedulerName"].as_str();
+        let Ok(mut pod) = serde_json::from_str::<PodTemplate>(&template.pod) else { continue };
+        let name = pod.spec.scheduler_name.as_deref();
         let Some(name) = name.filter(|name| !profiles.contains(*name)) else { continue };
 
         replaced.insert(name.to_owned());
-        pod["spec"]["schedulerName"] = profile.as_str().into();
-        template.pod = pod.to_string().into();
+        pod.spec.scheduler_name = Some(profile.clone());
+        template.pod = json!(pod).to_string().into();
     }
     Some(format!("The profile {profile} also schedules the pods of {}.", list(&replaced)?))
 }

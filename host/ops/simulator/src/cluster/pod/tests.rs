@@ -6,7 +6,6 @@ use crate::input::Input;
 use orlop_admission::schema;
 use orlop_apimachinery::UserInfo;
 use orlop_registry::Context;
-use serde_json::json;
 
 const SCENARIO: &str = "
 nodes: [{name: n, resources: {cpu: 8, example.com/fpga: 2}, taints: [{key: k, effect: NoSchedule}]}]
@@ -38,7 +37,7 @@ fn assert_accepted(resource: &str, object: &Value) {
 
 fn created(template: &str) -> Arc<Object> {
     let mut pod = NewPod::new(template).unwrap();
-    pod.metadata["name"] = "p".into();
+    pod.metadata.name = Some("p".to_owned());
     pod.set_in_spec("terminationGracePeriodSeconds", 0);
     pod.build().unwrap()
 }
@@ -68,7 +67,7 @@ fn the_api_server_would_accept_the_pods_and_nodes_of_every_format() {
             }
         }
         for event in &workload.nodes {
-            if let Some(node) = event.node.clone() {
+            if let Some(node) = &event.node {
                 assert_accepted("nodes", &complete_node(&event.name, node).unwrap());
             }
         }

@@ -1,14 +1,17 @@
 //! Adapts a history that other schedulers made: finds its batch jobs and gangs, and handles what is not recorded.
 
+use crate::input::InputError;
 use crate::input::batch::dns_label;
+use crate::pod_template::PodTemplate;
 use crate::queues;
 use crate::span::{MINUTE, Millis, SECOND};
-use crate::workload::{ContextObject, End, Gang, Job, Workload, ZONE_LABEL};
-use orlop_apimachinery::json::{items, text};
+use crate::workload::{End, Gang, Job, Workload, ZONE_LABEL};
 use orlop_batch::MAX_GANG_SIZE;
 use orlop_history::PodRecord;
 use orlop_history::objects::KUEUE_QUEUE_LABEL;
-use serde_json::Value;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::{HasMetadata, nullable};
+use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 
 const GROUP_LABELS: [&str; 2] = ["kueue.x-k8s.io/pod-group-name", "scheduling.x-k8s.io/pod-group"];
@@ -27,9 +30,25 @@ struct Group<'a> {
     members: Vec<(usize, &'a PodRecord)>,
 }
 
+/// The recorded fields of a Job of Kueue or Volcano.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct OwnerJob {
+    #[serde(deserialize_with = "nullable")]
+    metadata: ObjectMeta,
+    #[serde(deserialize_with = "nullable")]
+    spec: OwnerSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct OwnerSpec {
+    queue: Option<String>,
+}
+
 pub(super) struct Adapter<'a> {
     /// The Jobs of Kueue and Volcano, by UID.
-    owners: HashMap<String, Value>,
+    owners: HashMap<String, OwnerJob>,
     zones: HashMap<String, String>,
     /// By namespace, name and the UID of the Job, if it is known.
     groups: BTreeMap<[String; 3], Group<'a>>,
@@ -39,28 +58,38 @@ pub(super) struct Adapter<'a> {
 
 impl<'a> Adapter<'a> {
     /// Takes the recorded Jobs out of the workload's objects.
-    pub(super) fn new(workload: &mut Workload) -> Self {
-        let by_uid = |job: ContextObject| (text(&job.object["metadata"]["uid"]).to_owned(), job.object);
-        let owners = workload.objects.extract_if(.., |it| it.resource == "jobs").map(by_uid).collect();
+    pub(super) fn new(workload: &mut Workload) -> Result<Self, InputError> {
+        let mut owners = HashMap::new();
+        for job in workload.objects.extract_if(.., |it| it.resource == "jobs") {
+            let job = OwnerJob::deserialize(&job.object)
+                .map_err(|error| InputError::new(format!("a recorded Job is invalid: {error}")))?;
+            owners.insert(job.metadata.uid().to_owned(), job);
+        }
+
         let zones = workload.nodes.iter().filter_map(|event| {
-            let zone = event.node.as_ref()?["metadata"]["labels"][ZONE_LABEL].as_str()?;
+            let zone = event.node.as_ref()?.label(ZONE_LABEL)?;
             Some((event.name.clone(), zone.to_owned()))
         });
-        Self { owners, zones: zones.collect(), groups: BTreeMap::new(), volume_claims: 0, resource_claims: 0 }
+        Ok(Self {
+            owners,
+            zones: zones.collect(),
+            groups: BTreeMap::new(),
+            volume_claims: 0,
+            resource_claims: 0,
+        })
     }
 
     /// Keeps a pod with a PVC in its zone, because most volumes cannot leave it.
-    pub(super) fn restrict(&self, record: &PodRecord, pod: &mut Value) {
+    pub(super) fn restrict(&self, record: &PodRecord, pod: &mut PodTemplate) {
         if record.has_volume_claims
             && let Some(zone) = record.bound.as_ref().and_then(|(_, node)| self.zones.get(node))
-            && let selector @ (Value::Null | Value::Object(_)) = &mut pod["spec"]["nodeSelector"]
         {
-            selector[ZONE_LABEL] = zone.as_str().into();
+            pod.spec.node_selector.get_or_insert_default().insert(ZONE_LABEL.to_owned(), zone.clone());
         }
     }
 
     /// Adapts the job at `position` in the workload.
-    pub(super) fn add(&mut self, position: usize, job: &mut Job, record: &'a PodRecord, pod: &Value) {
+    pub(super) fn add(&mut self, position: usize, job: &mut Job, record: &'a PodRecord, pod: &PodTemplate) {
         self.volume_claims += usize::from(record.has_volume_claims);
         self.resource_claims += usize::from(record.has_resource_claims);
         job.is_queued = false;
@@ -76,29 +105,30 @@ impl<'a> Adapter<'a> {
             *end = (*end).max(job.arrival.max(*bound) + 2);
         }
 
-        let metadata = &pod["metadata"];
-        let controller =
-            items(&metadata["ownerReferences"]).find(|it| it["controller"] == true).unwrap_or(&Value::Null);
-        let kind = text(&controller["kind"]);
+        let controller = pod.metadata.controller_ref();
+        let kind = controller.map_or("", |it| it.kind.as_str());
         if recorded.is_fixed || record.pinned || SERVICE_KINDS.contains(&kind) {
             return;
         }
 
-        let label = |keys: [&str; 2]| keys.into_iter().find_map(|key| metadata["labels"][key].as_str());
-        let owner = self.owners.get(text(&controller["uid"])).unwrap_or(&Value::Null);
-        let queue = owner["metadata"]["labels"][KUEUE_QUEUE_LABEL].as_str();
-        let queue = queue.or(owner["spec"]["queue"].as_str()).or(label(QUEUE_LABELS));
-        let group = owner["metadata"]["name"].as_str().or(record.group.as_deref()).or(label(GROUP_LABELS));
-        let namespace = text(&metadata["namespace"]);
+        let label = |keys: [&str; 2]| keys.into_iter().find_map(|key| pod.metadata.label(key));
+        let owner = controller.and_then(|it| self.owners.get(&it.uid));
+        let queue = owner.and_then(|it| it.metadata.label(KUEUE_QUEUE_LABEL).or(it.spec.queue.as_deref()));
+        let queue = queue.or(label(QUEUE_LABELS));
+        let group = owner
+            .and_then(|it| it.metadata.name.as_deref())
+            .or(record.group.as_deref())
+            .or(label(GROUP_LABELS));
+        let namespace = pod.metadata.namespace();
         if kind.ends_with("Job") || queue.is_some() || group.is_some() {
             job.submission = Some(queues::submission(queue.map(dns_label).as_deref(), namespace, None));
         }
 
         if let Some(name) = group {
-            let key = [namespace, name, text(&owner["metadata"]["uid"])].map(str::to_owned);
-            let created = text(&owner["metadata"]["creationTimestamp"]).parse::<jiff::Timestamp>();
+            let key = [namespace, name, owner.map_or("", |it| it.metadata.uid())].map(str::to_owned);
+            let created = owner.and_then(|it| it.metadata.creation_timestamp());
             let group = self.groups.entry(key).or_default();
-            group.submitted = created.ok().map(jiff::Timestamp::as_millisecond);
+            group.submitted = created.map(jiff::Timestamp::as_millisecond);
             group.members.push((position, record));
         }
     }

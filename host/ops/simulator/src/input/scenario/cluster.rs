@@ -1,10 +1,11 @@
 //! The parts of a scenario that describe a cluster, as objects for an API server.
 
-use super::Scenario;
+use super::{Manifest, Scenario};
 use crate::error::Error;
 use crate::input::{InputError, read_file};
-use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES};
-use serde_json::Value;
+use orlop_apimachinery::patch::merge_patch;
+use orlop_types::resources::{ADVANCE_RESERVATIONS, BATCH_QUEUES};
+use serde_json::{Value, json};
 use std::path::Path;
 
 /// The nodes and objects of a scenario, which needs no `workloads` for this.
@@ -33,20 +34,23 @@ impl ScenarioCluster {
         let notice = notice(&scenario);
 
         let nodes = scenario.cluster.into_iter().filter_map(|event| {
-            let mut node = event.node?;
-            node["metadata"]["name"] = event.name.into();
-            Some(node)
+            let node = event.node?;
+            Some(json!({
+                "metadata": { "name": event.name, "labels": node.metadata.labels },
+                "spec": { "taints": node.spec.taints },
+                "status": { "allocatable": node.status.allocatable },
+            }))
         });
 
-        let objects = scenario.objects.into_iter().map(|manifest| {
-            let mut object = manifest.0.object;
-            object["apiVersion"] = manifest.0.api_version.into();
-            if manifest.0.resource == *BATCH_QUEUES.resource {
-                object["kind"] = "BatchQueue".into();
-            } else if manifest.0.resource == *ADVANCE_RESERVATIONS.resource {
-                object["kind"] = "AdvanceReservation".into();
+        let objects = scenario.objects.into_iter().map(|Manifest(mut context)| {
+            merge_patch(&mut context.object, &json!({ "apiVersion": context.api_version }));
+            for (gvr, kind) in [(&BATCH_QUEUES, "BatchQueue"), (&ADVANCE_RESERVATIONS, "AdvanceReservation")]
+            {
+                if context.resource == *gvr.resource {
+                    merge_patch(&mut context.object, &json!({ "kind": kind }));
+                }
             }
-            object
+            context.object
         });
         Ok(Self { nodes: nodes.collect(), objects: objects.collect(), notice })
     }

@@ -5,7 +5,8 @@ use crate::input::InputError;
 use crate::queues::object;
 use crate::span::{Millis, Span};
 use crate::workload::ContextObject;
-use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, GPU_TYPE_PREFIX, QueueSpec};
+use orlop_batch::{GPU_TYPE_PREFIX, QueueSpec};
+use orlop_types::resources::{ADVANCE_RESERVATIONS, BATCH_QUEUES};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::num::NonZeroU16;
@@ -13,7 +14,10 @@ use std::num::NonZeroU16;
 /// The `name` of a BatchQueue, and the fields of its spec.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(try_from = "Map<String, Value>")]
-pub struct Queue(pub(crate) ContextObject);
+pub struct Queue {
+    pub(crate) object: ContextObject,
+    pub(super) parent: String,
+}
 
 impl TryFrom<Map<String, Value>> for Queue {
     type Error = InputError;
@@ -22,10 +26,11 @@ impl TryFrom<Map<String, Value>> for Queue {
         let name = spec.remove("name").ok_or_else(|| InputError::new("a queue needs a name"))?;
         let Name(name) = Name::deserialize(name).map_err(InputError::new)?;
         spec.entry("namespaces").or_insert(json!(["*"]));
-        let queue = object(&BATCH_QUEUES, &name, spec.into());
+        let spec = Value::Object(spec);
+        let queue = object(&BATCH_QUEUES, &name, spec.clone());
         check_fields(&queue.api_version, &queue.resource, &queue.object)?;
         let invalid = |problem: &dyn std::fmt::Display| InputError::new(format!("queue {name:?}: {problem}"));
-        let spec = QueueSpec::deserialize(&queue.object["spec"]).map_err(|error| invalid(&error))?;
+        let spec = QueueSpec::deserialize(&spec).map_err(|error| invalid(&error))?;
         let budgeted = spec.budgets.iter().map(|budget| (budget.resource.clone(), 1.into())).collect();
 
         // The scheduler checks the GPU types that the limits name.
@@ -39,7 +44,7 @@ impl TryFrom<Map<String, Value>> for Queue {
         if spec.weight == Some(0) || spec.budgets.iter().any(|budget| budget.hours < 0.0) {
             return Err(invalid(&"the weight must be at least 1, and the hours of a budget at least 0"));
         }
-        Ok(Self(queue))
+        Ok(Self { object: queue, parent: spec.parent })
     }
 }
 

@@ -155,17 +155,20 @@ impl TryFrom<Value> for Distribution {
             text.parse::<Span>().map(|span| span.0).map_err(InputError::new)
         };
         let Value::Object(map) = &value else { return span(&value).map(Self::Fixed) };
-        let has = |keys: &[&str]| map.len() == keys.len() && keys.iter().all(|key| map.contains_key(*key));
-        let distribution = if has(&["mean"]) {
-            Some(Self::Exponential { mean: span(&value["mean"])? })
-        } else if has(&["min", "max"]) {
-            let (min, max) = (span(&value["min"])?, span(&value["max"])?);
-            (min <= max).then_some(Self::Uniform { min, max })
-        } else if has(&["median", "p95"]) {
-            let (median, p95) = (span(&value["median"])?, span(&value["p95"])?);
-            (0 < median && median <= p95).then_some(Self::LogNormal { median, p95 })
-        } else {
-            None
+
+        // The keys are sorted.
+        let fields: Vec<_> = map.iter().map(|(key, value)| (key.as_str(), value)).collect();
+        let distribution = match fields[..] {
+            [("mean", mean)] => Some(Self::Exponential { mean: span(mean)? }),
+            [("max", max), ("min", min)] => {
+                let (min, max) = (span(min)?, span(max)?);
+                (min <= max).then_some(Self::Uniform { min, max })
+            }
+            [("median", median), ("p95", p95)] => {
+                let (median, p95) = (span(median)?, span(p95)?);
+                (0 < median && median <= p95).then_some(Self::LogNormal { median, p95 })
+            }
+            _ => None,
         };
         distribution.ok_or_else(|| {
             InputError::new(

@@ -3,6 +3,7 @@
 use super::values::{Amount, Choice, Distribution, Labels, Name, Resources, check_fields};
 use crate::defaults::prepare_pod_for_create;
 use crate::input::{InputError, check_size};
+use crate::pod_template::controller;
 use crate::queues;
 use crate::span::{MAX_TIME, Span};
 use crate::workload::{ContextObject, End, Job, Workload, gpus, pod};
@@ -275,16 +276,20 @@ impl Generator {
 
     fn pod(&self, requests: &Amounts, gpu_fraction: u16) -> Value {
         let mut pod = pod(self.namespace(), requests, gpu_fraction);
-        let metadata = &mut pod["metadata"];
-        metadata["labels"][WORKLOAD_LABEL] = self.app().into();
-        self.labels.0.iter().for_each(|(key, value)| metadata["labels"][key] = value.as_str().into());
-        self.annotations.iter().for_each(|(key, value)| metadata["annotations"][key] = value.as_str().into());
+        pod.labels_mut().insert(WORKLOAD_LABEL.to_owned(), self.app().to_owned());
+        pod.labels_mut().extend(self.labels.0.clone());
+        pod.metadata.annotations = Some(self.annotations.clone()).filter(|all| !all.is_empty());
         if self.kind == Kind::Deployment {
-            let (name, uid) = (&self.name.0, format!("{}/{}", self.namespace(), self.name.0));
-            metadata["ownerReferences"] = json!([{ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": name, "uid": uid, "controller": true }]);
+            let uid = format!("{}/{}", self.namespace(), self.name.0);
+            pod.metadata.owner_references =
+                Some(vec![controller("apps/v1", "ReplicaSet", &self.name.0, uid)]);
         }
-        self.spec.0.iter().for_each(|(field, value)| pod["spec"][field] = value.clone());
-        self.priority.iter().for_each(|priority| pod["spec"]["priority"] = (*priority).into());
+
+        // The API server's schema checks these fields later.
+        pod.spec.other.clone_from(&self.spec.0);
+        pod.spec.priority = self.priority;
+
+        let mut pod = json!(pod);
         prepare_pod_for_create(&mut pod);
         pod
     }
