@@ -126,7 +126,7 @@ fn is_empty(selector: &LabelSelector) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn object(value: &Value) -> Object {
         Object::from_value(value).unwrap()
