@@ -96,10 +96,8 @@ fn of_one(error: &(dyn Error + 'static)) -> Option<Code> {
         None if error.is::<TokenError>() => Some(Code::JoinToken),
         None if error.is::<IncompatibleData>() => Some(Code::DataVersion),
         // Opening the runtime fails in this way only if its lock is held.
-        Some(ApiError::Decode(_)) | None => {
-            matches!(error.downcast_ref(), Some(RuntimeError::FailedPrecondition(_)))
-                .then_some(Code::DataInUse)
-        }
+        None => matches!(error.downcast_ref(), Some(RuntimeError::FailedPrecondition(_)))
+            .then_some(Code::DataInUse),
     }
 }
 
