@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The delay before a failed discovery is retried.
 const RETRY: Duration = Duration::from_secs(1);
@@ -149,10 +149,15 @@ impl Discovery {
             self.discover(client).await;
 
             let delay = rechecks.next().map(Duration::from_secs).or(interval);
+            let next_look = Instant::now() + if looks < FAST_LOOKS { FAST_INTERVAL } else { SLOW_INTERVAL };
             let wanted = async {
                 // This cannot fail, because `self` has the sender.
                 let _ = is_wanted.wait_for(|is_wanted| *is_wanted).await;
-                sleep(if looks < FAST_LOOKS { FAST_INTERVAL } else { SLOW_INTERVAL }).await;
+                // Nothing was missing for a whole interval, so another search begins.
+                if Instant::now() > next_look {
+                    looks = 0;
+                }
+                sleep_until(next_look).await;
             };
             let is_redefined = tokio::select! {
                 () = self.0.redefined.notified() => true,
@@ -212,6 +217,7 @@ fn read_definition(crd: &Object) -> Option<Definition> {
     // Without these, a change of the schema alone is no change. kubectl's annotation is a copy of the whole object.
     definition.metadata.resource_version = None;
     definition.metadata.generation = None;
+    definition.metadata.managed_fields = None;
     if let Some(annotations) = &mut definition.metadata.annotations {
         annotations.retain(|key, _| key.contains(ORLOP_GROUP));
     }

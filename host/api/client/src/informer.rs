@@ -10,11 +10,13 @@
 //! resource: while that is not served, the informer waits for it.
 
 mod barrier;
+mod index;
 mod reflector;
 mod services;
 mod shared;
 
 pub use barrier::RefreshError;
+pub use index::Index;
 pub use services::{ServiceCaches, ServiceInformers, ServiceSubscriber};
 pub use shared::{Caches, SharedCache};
 
@@ -25,7 +27,8 @@ use barrier::Barrier;
 use orlop_apimachinery::{Gvr, Object};
 use parking_lot::{Mutex, RwLock};
 use reflector::{Reflector, Source};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -68,11 +71,6 @@ impl Delta {
     }
 }
 
-#[derive(Default)]
-struct Index {
-    by_value: HashMap<String, BTreeSet<Key>>,
-}
-
 struct State {
     objects: HashMap<Key, Arc<Object>>,
     indexes: Vec<Index>,
@@ -111,7 +109,9 @@ pub struct Informer {
     handlers: Vec<Handler>,
 }
 
-fn key_of(object: &Object) -> Key {
+/// Returns the key under which a cache holds an object.
+#[must_use]
+pub fn key_of(object: &Object) -> Key {
     (object.namespace().into(), object.name().into())
 }
 
@@ -226,19 +226,12 @@ impl Writer {
                 Some(object) => state.objects.insert(key.clone(), object.clone()),
                 None => state.objects.remove(&key),
             };
-            for ((_, f), index) in self.cache.index_fns.iter().zip(state.indexes.iter_mut()) {
-                let before: HashSet<String> = old.iter().flat_map(|o| f(o)).collect();
-                let after: HashSet<String> = new.iter().flat_map(|o| f(o)).collect();
-                for value in before.difference(&after) {
-                    if let Some(keys) = index.by_value.get_mut(value) {
-                        keys.remove(&key);
-                        if keys.is_empty() {
-                            index.by_value.remove(value);
-                        }
-                    }
-                }
-                for value in after.difference(&before) {
-                    index.by_value.entry(value.clone()).or_default().insert(key.clone());
+            if !state.indexes.is_empty() {
+                let key = Arc::new(key);
+                for ((_, f), index) in self.cache.index_fns.iter().zip(&mut state.indexes) {
+                    let before = old.iter().flat_map(|old| f(old)).map(Cow::Owned).collect();
+                    let after = new.iter().flat_map(|new| f(new)).map(Cow::Owned).collect();
+                    index.update(&key, before, after);
                 }
             }
             old
@@ -369,8 +362,8 @@ impl Cache {
     pub fn by_index(&self, name: &str, value: &str) -> Vec<Arc<Object>> {
         let state = self.state.read();
         let Some(at) = self.index_fns.iter().position(|(n, _)| *n == name) else { return Vec::new() };
-        let keys = state.indexes.get(at).and_then(|i| i.by_value.get(value));
-        keys.into_iter().flatten().filter_map(|k| state.objects.get(k).cloned()).collect()
+        let keys = state.indexes.get(at).and_then(|i| i.get(value));
+        keys.into_iter().flatten().filter_map(|k| state.objects.get(&**k).cloned()).collect()
     }
 
     /// Number of objects.

@@ -176,3 +176,29 @@ async fn a_resource_without_a_definition_is_found_when_somebody_lacks_it() {
         () = serving => {}
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_search_for_one_resource_does_not_slow_down_a_later_one() {
+    let (server, caches, _) = start();
+    let discovery = Discovery::default();
+    let lack_widgets = async |seconds: u32| {
+        for _ in 0..seconds {
+            discovery.look_again();
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+
+    let serving = async {
+        lack_widgets(200).await;
+        sleep(Duration::from_secs(100)).await;
+
+        lack_widgets(5).await;
+        server.serve(vec![MemoryApi::describe(&WIDGETS, "Widget", true)]);
+        lack_widgets(3).await;
+        assert!(discovery.served().serves(&WIDGETS));
+    };
+    tokio::select! {
+        () = discovery.follow(&caches, Coverage::CustomResources) => {}
+        () = serving => {}
+    }
+}
