@@ -4,7 +4,7 @@ use super::definitions::ForeignResources;
 use super::format::present;
 use super::objects::{self, Objects};
 use super::{ControllerInput, InputError};
-use crate::head::Metadata;
+use crate::head::{Metadata, lenient};
 use crate::reconcile::Key;
 use crate::resources::Resources;
 use crate::test_cluster::TestCluster;
@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct GivenChange {
+    #[serde(deserialize_with = "lenient")]
     title: String,
     resource: String,
     #[serde(deserialize_with = "present")]

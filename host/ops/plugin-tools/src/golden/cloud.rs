@@ -1,15 +1,16 @@
 //! Runs cloud operations against scripted provider responses.
 
-use super::format::{self, time_in_milliseconds};
+use super::format::{self, present, time_in_milliseconds};
 use super::{InputError, TestInput, failure};
+use crate::head::lenient;
 use crate::workbench::{CheckObject, Workbench};
+use orlop_apimachinery::json::text;
 use orlop_plugin::cloud::{Https, Request, Response};
 use orlop_plugin::{Compiled, Manifest, PluginError};
 use orlop_plugin_set::record::Failure;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
 use std::sync::mpsc::{Sender, channel};
 
 /// The input of a cloud plugin's test.
@@ -27,7 +28,8 @@ pub(super) struct CloudInput {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct CloudRequest {
-    title: Option<String>,
+    #[serde(deserialize_with = "present")]
+    title: Option<Value>,
     operation: String,
     fields: Map<String, Value>,
     /// Each is a [`ProviderResponse`].
@@ -38,9 +40,11 @@ struct CloudRequest {
 #[serde(default)]
 struct ProviderResponse {
     status: Option<u16>,
-    headers: BTreeMap<String, String>,
+    /// A value that is not a string is sent as an empty one.
+    headers: Map<String, Value>,
     /// A string is sent as it is, and anything else as JSON.
     body: Value,
+    #[serde(deserialize_with = "lenient")]
     error: Option<String>,
 }
 
@@ -63,8 +67,8 @@ struct Operation<'a> {
 
 /// The output for a request.
 #[derive(Serialize)]
-struct Output<'a> {
-    title: &'a str,
+struct Output {
+    title: Value,
     sent: Vec<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     answer: Option<Value>,
@@ -95,7 +99,10 @@ impl Https for Script {
 
         Ok(Response {
             status: status.unwrap_or(200),
-            headers: headers.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect(),
+            headers: headers
+                .iter()
+                .map(|(name, value)| (name.to_lowercase(), text(value).to_owned()))
+                .collect(),
             body: match body {
                 Value::Null => Vec::new(),
                 Value::String(text) => text.into_bytes(),
@@ -139,7 +146,7 @@ pub(super) fn run(
         });
 
         outputs.push(Output {
-            title: title.as_ref().unwrap_or(operation),
+            title: title.clone().unwrap_or_else(|| json!(operation)),
             sent: seen.try_iter().collect(),
             failure: answer.as_ref().err().map(describe),
             answer: answer.ok(),

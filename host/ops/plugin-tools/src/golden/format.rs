@@ -2,6 +2,8 @@
 //!
 //! Every struct rejects unknown fields, because a misspelled field would silently test nothing. The message lists the valid
 //! fields in the order of their declaration. As in Kubernetes' objects, `null` is an empty list, map or string, or zero.
+//!
+//! YAML reads an unquoted `title: 404` as a number. Optional texts for which that is likely are `lenient`, and ignore it.
 
 use super::InputError;
 use orlop_plugin::did_you_mean;

@@ -73,6 +73,18 @@ fn a_controller_plugin_plans_and_an_invalid_configuration_is_a_failure() {
 }
 
 #[test]
+fn a_number_in_place_of_an_optional_text_is_ignored() {
+    let workbench = workbench();
+    let plugin = frozen(&workbench, "0.4.0/default-toleration-seconds.wasm.gz");
+    let node = json!({ "metadata": { "name": "x" } });
+    let request =
+        json!({ "title": 404, "name": 7, "operation": "CREATE", "resource": "nodes", "object": node });
+
+    let output = golden(json!({ "requests": [request] })).run(&workbench, &plugin).unwrap();
+    assert_eq!(output["requests"][0]["title"], "CREATE nodes/x");
+}
+
+#[test]
 fn host_rejections_appear_in_the_output() {
     let request = json!({ "key": { "name": "shop" }, "object": { "metadata": { "name": "shop" } }, "inputs": { "published": [] } });
     let input = json!({ "config": { "rootCA": "-----BEGIN CERTIFICATE-----" }, "requests": [request] });

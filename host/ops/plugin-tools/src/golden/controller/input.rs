@@ -2,10 +2,10 @@
 
 use crate::golden::changes::GivenChange;
 use crate::golden::fixtures::{Images, Scope, ScriptedResponse};
-use crate::golden::format::milliseconds;
+use crate::golden::format::{milliseconds, present};
 use crate::golden::objects::{self, Objects};
 use crate::golden::{InputError, TestInput};
-use crate::head::{Head, Metadata};
+use crate::head::{Head, Metadata, lenient};
 use crate::reconcile::Key;
 use crate::resources::Resources;
 use crate::workbench::CheckObject;
@@ -40,13 +40,13 @@ pub(crate) struct ControllerInput {
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct ControllerRequest {
-    #[serde(skip_serializing)]
+    #[serde(deserialize_with = "lenient", skip_serializing)]
     title: String,
     pub(crate) key: Key,
     pub(crate) object: Value,
     pub(crate) inputs: BTreeMap<String, Vec<Value>>,
     attempt: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     failure: Option<Value>,
     memo: Value,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,10 +1,10 @@
 //! The input of an admission plugin's test.
 
 use crate::golden::fixtures::{Images, Scope, ScriptedResponse};
-use crate::golden::format::milliseconds;
+use crate::golden::format::{milliseconds, present};
 use crate::golden::objects::{self, Objects};
 use crate::golden::{InputError, TestInput};
-use crate::head::Head;
+use crate::head::{Head, lenient};
 use crate::resources::Resources;
 use crate::workbench::CheckObject;
 use orlop_plugin::Manifest;
@@ -31,15 +31,19 @@ pub(in crate::golden) struct AdmissionInput {
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(in crate::golden) struct GivenRequest {
+    #[serde(deserialize_with = "lenient")]
     pub(super) title: String,
     pub(super) operation: String,
     pub(super) resource: String,
     pub(super) subresource: String,
     pub(in crate::golden) object: Value,
     pub(in crate::golden) old_object: Value,
+    #[serde(deserialize_with = "lenient")]
     pub(super) namespace: Option<String>,
+    #[serde(deserialize_with = "lenient")]
     pub(super) name: Option<String>,
     pub(super) user: Option<User>,
+    #[serde(deserialize_with = "present")]
     pub(super) options: Option<Value>,
     pub(super) dry_run: bool,
     pub(super) seed: u64,
