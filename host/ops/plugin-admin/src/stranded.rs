@@ -7,7 +7,7 @@ use crate::waiting::until;
 use crate::{Session, Verdict};
 use anyhow::{Result, ensure};
 use orlop_plugin::Manifest;
-use orlop_plugin_api::{ConditionType, Finalizer, Namespaces, Plugin, Unchecked};
+use orlop_plugin_api::{ConditionType, Namespaces, Plugin, Unchecked};
 use orlop_plugin_manager::finalizers;
 use orlop_plugin_set::object::FinalizerPolicy;
 use orlop_types::ConditionStatus;
@@ -73,19 +73,7 @@ pub(crate) fn revise(
     action: Option<FinalizerPolicy>,
     previous_namespaces: &Namespaces,
 ) {
-    let declared = finalizers::declared(
-        manifest,
-        &finalizers::Namespaces::new(namespaces(&draft.spec).names().cloned()),
-    );
-    let declared: Vec<_> = declared
-        .into_iter()
-        .map(|it| Finalizer {
-            namespaces: Namespaces::new(it.namespaces.names().cloned()),
-            name: it.name,
-            group: it.group,
-            resource: it.resource,
-        })
-        .collect();
+    let declared = finalizers::declared(manifest, &namespaces(&draft.spec));
     let existing = draft.spec.stranded_finalizers.as_ref().and_then(Unchecked::valid);
     let requested = action.map(|policy| json!(policy));
 
