@@ -302,5 +302,4 @@ fn a_write_keeps_the_fields_that_others_own() {
     case.check(0, "Running running 0 True");
     assert_eq!(case.pod["status"]["qosClass"], "BestEffort");
     assert_eq!(case.pod["status"].get("reason"), None);
-    assert_eq!(case.pod["status"]["conditions"][0].get("lastProbeTime"), Some(&Value::Null));
 }

@@ -8,7 +8,7 @@ use orlop_types::meta::v1::{ObjectMeta, Time};
 use orlop_types::pods::PodPhase;
 use orlop_types::resources::PODS;
 use orlop_types::{kind, nullable, string_enum};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 /// What a sync needs. Most syncs write nothing, and skip the rest of the pod.
@@ -136,28 +136,11 @@ pub(super) struct KubeletStatus {
     #[serde(rename = "podIPs")]
     pub(super) pod_ips: Option<Vec<PodIP>>,
     pub(super) resources: Option<ResourceRequirements>,
-    #[serde(deserialize_with = "nullable", serialize_with = "with_probe_times")]
+    #[serde(deserialize_with = "nullable")]
     pub(super) conditions: Vec<PodCondition>,
     pub(super) init_container_statuses: Option<Vec<ContainerStatus>>,
     pub(super) container_statuses: Option<Vec<ContainerStatus>>,
     pub(super) ephemeral_container_statuses: Option<Vec<ContainerStatus>>,
-}
-
-/// Writes an absent `lastProbeTime` as `null`, as a kubelet does.
-fn with_probe_times<S: Serializer>(conditions: &[PodCondition], to: S) -> Result<S::Ok, S::Error> {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Written<'a> {
-        #[serde(flatten)]
-        condition: &'a PodCondition,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        last_probe_time: Option<()>,
-    }
-
-    to.collect_seq(conditions.iter().map(|condition| Written {
-        condition,
-        last_probe_time: condition.last_probe_time.is_none().then_some(()),
-    }))
 }
 
 impl KubeletStatus {
