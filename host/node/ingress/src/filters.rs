@@ -18,7 +18,7 @@ pub(crate) enum Unsupported {
     Timeout(String),
     #[error("{0} is not supported")]
     Field(&'static str),
-    #[error("a rule has a field of an unexpected type")]
+    #[error("a field has an unexpected type")]
     Unreadable,
 }
 

@@ -3,13 +3,15 @@
 //! Their CRDs can be of any release. So enums keep unknown values, and a field that is only refused has no type.
 
 mod http_route;
+mod tolerant;
 
 pub(crate) use http_route::{
     Destination, Filter, FilterType, HeaderModifier, HttpRoute, MatchType, ParentRef, ParentStatus,
     RouteMatch, RouteRule, ValueMatch,
 };
+use orlop_apimachinery::Gvr;
 use orlop_types::resources::{GATEWAY_CLASSES, GATEWAYS, REFERENCE_GRANTS};
-use orlop_types::{ConditionStatus, kind, nullable, string_enum};
+use orlop_types::{ConditionStatus, Kind, kind, nullable, string_enum};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -18,7 +20,7 @@ use std::collections::BTreeMap;
 /// The API group.
 pub(crate) const GATEWAY_API: &str = "gateway.networking.k8s.io";
 
-/// A condition. Its time stays text, so that what another writer has left there cannot make an object unreadable.
+/// A condition. Its time stays text, because it is only copied.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Condition {
@@ -34,9 +36,7 @@ pub(crate) struct Condition {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Status {
-    #[serde(deserialize_with = "nullable")]
     pub(crate) conditions: Vec<Condition>,
-    #[serde(deserialize_with = "nullable")]
     pub(crate) listeners: Vec<ListenerStatus>,
 }
 
@@ -44,7 +44,6 @@ pub(crate) struct Status {
 #[serde(default)]
 pub(crate) struct ListenerStatus {
     pub(crate) name: String,
-    #[serde(deserialize_with = "nullable")]
     pub(crate) conditions: Vec<Condition>,
 }
 
@@ -52,7 +51,7 @@ pub(crate) struct ListenerStatus {
 #[serde(default)]
 pub(crate) struct GatewayClass {
     pub(crate) spec: GatewayClassSpec,
-    #[serde(deserialize_with = "nullable")]
+    #[serde(deserialize_with = "tolerant::status")]
     pub(crate) status: Status,
 }
 
@@ -69,11 +68,20 @@ pub(crate) struct GatewayClassSpec {
 #[serde(default)]
 pub(crate) struct Gateway {
     pub(crate) spec: GatewaySpec,
-    #[serde(deserialize_with = "nullable")]
+    #[serde(deserialize_with = "tolerant::status")]
     pub(crate) status: Status,
+    /// Why a part of it is unreadable. Its listeners then keep their hostnames, but are not served.
+    #[serde(skip)]
+    pub(crate) error: Option<serde_json::Error>,
 }
 
-kind!(Gateway, GATEWAYS);
+impl Kind for Gateway {
+    const RESOURCE: &'static Gvr = &GATEWAYS;
+
+    fn from_json(json: &[u8]) -> Result<Self, serde_json::Error> {
+        tolerant::salvage(json).map(|(readable, error)| Self { error, ..readable })
+    }
+}
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -1,6 +1,5 @@
 //! The fields of Kubernetes' kinds that the controller reads. Those of Gateway API are in [`crate::gateway_api`].
 
-use crate::hosts::uses::age;
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::ingress_status::{self, IngressStatus};
 use orlop_types::core::v1::NodeAddress;
@@ -28,11 +27,9 @@ pub(crate) fn decode_or_log<K: Decode>(object: &Object) -> Option<K> {
     K::decode(object).inspect_err(log_unreadable).ok()
 }
 
-/// Decodes objects, oldest first. An unreadable one is logged and left out.
-pub(crate) fn decode_by_age<K: Decode>(objects: &[Arc<Object>]) -> Vec<Decoded<K>> {
-    let mut all: Vec<_> = objects.iter().filter_map(|it| Some((it.clone(), decode_or_log(it)?))).collect();
-    all.sort_by(|(a, _), (b, _)| age(a).cmp(&age(b)));
-    all
+/// Decodes objects. An unreadable one is logged and left out.
+pub(crate) fn decode_all<K: Decode>(objects: &[Arc<Object>]) -> Vec<Decoded<K>> {
+    objects.iter().filter_map(|it| Some((it.clone(), decode_or_log(it)?))).collect()
 }
 
 /// The part of `metadata` that an [`Object`] has not parsed already.

@@ -1,10 +1,12 @@
 //! The kind HTTPRoute.
 
+use super::tolerant::{self, Tolerant};
 use super::{Condition, Reference};
 use crate::settings::CONTROLLER;
 use crate::views::Metadata;
+use orlop_apimachinery::Gvr;
 use orlop_types::resources::HTTP_ROUTES;
-use orlop_types::{kind, nullable, string_enum};
+use orlop_types::{Kind, nullable, string_enum};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -16,11 +18,20 @@ use std::sync::LazyLock;
 pub(crate) struct HttpRoute {
     pub(crate) metadata: Metadata,
     pub(crate) spec: RouteSpec,
-    #[serde(deserialize_with = "nullable")]
+    #[serde(deserialize_with = "tolerant::status")]
     status: RouteStatus,
+    /// Why a part of it is unreadable. It then keeps its hosts, and its requests are refused.
+    #[serde(skip)]
+    pub(crate) error: Option<serde_json::Error>,
 }
 
-kind!(HttpRoute, HTTP_ROUTES);
+impl Kind for HttpRoute {
+    const RESOURCE: &'static Gvr = &HTTP_ROUTES;
+
+    fn from_json(json: &[u8]) -> Result<Self, serde_json::Error> {
+        tolerant::salvage(json).map(|(readable, error)| Self { error, ..readable })
+    }
+}
 
 impl HttpRoute {
     /// Returns this controller's entries in `status.parents`, and those of other controllers as they are stored.
@@ -28,7 +39,7 @@ impl HttpRoute {
         let mut own = Vec::new();
         let mut foreign = Vec::new();
         for entry in &self.status.parents {
-            match ParentStatus::deserialize(entry) {
+            match ParentStatus::deserialize(Tolerant(entry)) {
                 Ok(status) if status.controller_name == CONTROLLER => own.push(status),
                 _ => foreign.push(entry.clone()),
             }
@@ -40,7 +51,6 @@ impl HttpRoute {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RouteStatus {
-    #[serde(deserialize_with = "nullable")]
     parents: Vec<Value>,
 }
 
@@ -50,7 +60,6 @@ struct RouteStatus {
 pub(crate) struct ParentStatus {
     pub(crate) parent_ref: ParentRef,
     pub(crate) controller_name: String,
-    #[serde(deserialize_with = "nullable")]
     pub(crate) conditions: Vec<Condition>,
 }
 

@@ -4,7 +4,7 @@ use super::{Api, CLAIMED_HOSTS, GUEST_PREFIX, Names, REFUSED_PREFIX, SHARE_HOSTS
 use crate::gateway_api::{FromNamespaces, Gateway, GatewayClass, HttpRoute, RouteRule};
 use crate::routes::{allows, attachment_hosts, gateway_of, is_canary, names_listener, www_alias};
 use crate::settings::CONTROLLER;
-use crate::views::{ClassView, Decoded, IngressView, decode_by_age, decode_or_log};
+use crate::views::{ClassView, Decoded, IngressView, decode_all, decode_or_log};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, ApiError, DynamicApi};
 use orlop_types::networking::v1::HTTPIngressPath;
@@ -93,7 +93,8 @@ impl RoutingObjects {
                 class.annotation("ingressclass.kubernetes.io/is-default-class").is_some_and(|it| it == "true")
             });
 
-        let all = decode_by_age::<IngressView>(&self.ingresses);
+        let mut all = decode_all::<IngressView>(&self.ingresses);
+        all.sort_by(|(a, _), (b, _)| age(a).cmp(&age(b)));
         let (served, foreign) = all.into_iter().partition(|(_, ingress)| {
             ingress.class().map_or(is_default, |class| ours.iter().any(|own| own.name() == class))
         });
@@ -104,9 +105,9 @@ impl RoutingObjects {
     pub(crate) fn uses(&self, ingresses: &[Decoded<IngressView>]) -> Vec<Use> {
         let mut uses = ingress_uses(ingresses);
 
-        let mut classes = decode_by_age::<GatewayClass>(&self.gateway_classes);
+        let mut classes = decode_all::<GatewayClass>(&self.gateway_classes);
         classes.retain(|(_, class)| class.spec.controller_name == CONTROLLER);
-        let mut gateways = decode_by_age::<Gateway>(&self.gateways);
+        let mut gateways = decode_all::<Gateway>(&self.gateways);
         gateways
             .retain(|(_, it)| classes.iter().any(|(class, _)| it.spec.gateway_class_name == class.name()));
 
@@ -162,7 +163,7 @@ impl RoutingObjects {
         let gateways: HashMap<_, _> =
             gateways.iter().map(|(object, it)| ((object.namespace(), object.name()), it)).collect();
 
-        for (object, route) in decode_by_age::<HttpRoute>(&self.http_routes) {
+        for (object, route) in decode_all::<HttpRoute>(&self.http_routes) {
             let namespace = object.namespace();
             let mut hosts = BTreeSet::new();
             for parent in &route.spec.parent_refs {

@@ -3,6 +3,7 @@
 use super::Builder;
 use crate::Key;
 use crate::certificates::Certificate;
+use crate::filters::Unsupported;
 use crate::gateway_api::{
     Condition, FromNamespaces, GATEWAY_API, Gateway, GatewayClass, GatewaySpec, GroupKind, HttpRoute,
     ListenerSpec, ListenerTls, Reference, ReferenceGrant, Status,
@@ -169,13 +170,17 @@ impl Builder<'_> {
 
         let mut gateways = Vec::new();
         let mut owners = Owners::new();
-        for (object, Gateway { spec, status }) in &declared {
-            let refusal = refusal(spec);
-            let listeners = spec.listeners.iter().filter(|_| refusal.is_none());
-            let listeners = listeners
-                .map(|own| self.listener(&grants, &mut owners, object, &spec.listeners, own))
-                .collect();
-            gateways.push(OwnGateway { object, old_status: status, listeners, refusal });
+        for (object, gateway) in &declared {
+            if let Some(error) = &gateway.error {
+                let message = format!("no listener is served, because the Gateway cannot be read: {error}");
+                self.findings.refuse(object, "Unreadable", message);
+            }
+
+            let refusal = refusal(&gateway.spec);
+            let listeners = gateway.spec.listeners.iter().filter(|_| refusal.is_none());
+            let listeners =
+                listeners.map(|own| self.listener(&grants, &mut owners, (object, gateway), own)).collect();
+            gateways.push(OwnGateway { object, old_status: &gateway.status, listeners, refusal });
         }
         for listener in gateways.iter().flat_map(|gateway| &gateway.listeners) {
             self.isolate(listener);
@@ -210,7 +215,7 @@ impl Builder<'_> {
     }
 
     /// Reserves a listener's hostname against the routes of broader listeners. This also applies while the listener is
-    /// not served because of its TLS settings.
+    /// not served because of its TLS settings, or because its Gateway is unreadable.
     fn isolate(&mut self, listener: &Listener<'_>) {
         let spec = listener.spec;
         let hostname = spec.hostname.as_str();
@@ -226,8 +231,7 @@ impl Builder<'_> {
         &mut self,
         grants: &[Decoded<ReferenceGrant>],
         owners: &mut Owners,
-        gateway: &Arc<Object>,
-        siblings: &[ListenerSpec],
+        (gateway, declared): (&Arc<Object>, &Gateway),
         spec: &'g ListenerSpec,
     ) -> Listener<'g> {
         let namespace = gateway.namespace();
@@ -257,7 +261,7 @@ impl Builder<'_> {
         }
 
         let hostname = spec.hostname.as_str();
-        let conflict = conflict(siblings, spec, number).or_else(|| {
+        let conflict = conflict(&declared.spec.listeners, spec, number).or_else(|| {
             let owner = owners.entry((number, hostname.to_owned())).or_insert_with(|| gateway.clone());
             (!hostname.is_empty() && owner.namespace() != namespace).then(|| {
                 let (namespace, name) = (owner.namespace(), owner.name());
@@ -271,6 +275,10 @@ impl Builder<'_> {
             return Listener { refusal: conflict.clone(), conflict, takes_http_routes: false, ..this };
         }
 
+        if declared.error.is_some() {
+            let refusal = Some(("UnsupportedValue", Unsupported::Unreadable.to_string()));
+            return Listener { refusal, ..this };
+        }
         if let Some(field) = unsupported_tls(&spec.tls) {
             let message = format!(
                 "the listener {} is not served, because tls.{field} is not supported and may restrict access; remove it",

@@ -101,6 +101,7 @@ impl Builder<'_> {
             let annotation = restricting_annotation(route);
             let rules = match annotation {
                 Some(key) => Err(format!("the annotation {key} is not supported")),
+                None if route.error.is_some() => Err(Unsupported::Unreadable.to_string()),
                 None => self
                     .rules(grants, object, &route.spec.rules, &mut unresolved)
                     .map_err(|it| it.to_string()),
@@ -108,7 +109,7 @@ impl Builder<'_> {
             let refusal = match rules {
                 Ok(routes) => self.attach((api, owners), gateway, parent, (object, route), &routes, true),
                 Err(error) => {
-                    let closed = self.closed_rules(object, &route.spec.rules, annotation);
+                    let closed = self.closed_rules(object, route, annotation);
                     self.attach((api, owners), gateway, parent, (object, route), &closed, false);
                     Some(("UnsupportedValue", error))
                 }
@@ -132,24 +133,35 @@ impl Builder<'_> {
     }
 
     /// Returns the rules of a rejected route that have a filter which may authenticate, or all rules if it has
-    /// a restricting `annotation`. Their requests get status 403 instead of falling through to a broader route.
+    /// a restricting `annotation` or is unreadable. Their requests get status 403 instead of falling through to a
+    /// broader route.
     fn closed_rules(
         &mut self,
         object: &Arc<Object>,
-        rules: &[RouteRule],
+        route: &HttpRoute,
         annotation: Option<&str>,
     ) -> Vec<Route> {
+        let rules = &route.spec.rules;
+        let closes_all = annotation.is_some() || route.error.is_some();
+
         let mut routes = Vec::new();
-        for rule in rules.iter().filter(|rule| annotation.is_some() || is_guarded(rule)) {
+        for rule in rules.iter().filter(|rule| closes_all || is_guarded(rule)) {
             for declared in rule.matches() {
-                let when = matching(declared).unwrap_or_else(|_| Match::path(&declared.path.value, false));
+                let mut when =
+                    matching(declared).unwrap_or_else(|_| Match::path(&declared.path.value, false));
+                // An unreadable method can be any.
+                when.method = when.method.filter(|method| !method.is_empty());
+
                 let (spellings, counts) = (Some(Spellings::new(&when)), self.counts("HTTPRoute", object));
                 let action = Arc::new(Action { is_closed: true, spellings, counts, ..Action::default() });
                 routes.push(Route { when, action, source: object.clone() });
             }
         }
 
-        if !routes.is_empty() {
+        if let Some(error) = &route.error {
+            let message = format!("all requests get status 403, because the route cannot be read: {error}");
+            self.findings.refuse(object, "Unreadable", message);
+        } else if !routes.is_empty() {
             let message = match annotation {
                 Some(key) => format!("all requests get status 403, because {key} is not supported; remove it to allow all clients"),
                 None if rules.iter().any(|rule| rule.action.is_none()) => "rules that cannot be read respond with status 403, because they may restrict access".to_owned(),

@@ -1,6 +1,6 @@
 //! Tests HTTPRoutes of other releases of Gateway API, and those that other controllers also serve.
 
-use super::{gateway, route};
+use super::{gateway, ingress, route};
 use crate::tests::{Built, build};
 use serde_json::{Value, json};
 
@@ -34,8 +34,34 @@ async fn an_unreadable_route_does_not_affect_the_others() {
     let good = route("a/good", "a/g", &[], "/");
     let built = build(vec![gateway("a/g", &[("a.test", "Same")]), bad_route, bad_rule, good]).await;
 
-    assert_eq!(["a.test/", "a.test/admin"].map(|url| built.serves(url)), ["a/good", "403"]);
-    assert!(built.events("a", "Unreadable")[0].contains("a/bad-route"));
+    let urls = ["a.test/", "a.test/admin", "a.test/other"];
+    assert_eq!(urls.map(|url| built.serves(url)), ["a/good", "403", "403"]);
+    assert!(built.events("a", "Unreadable")[0].contains("invalid type: integer `7`"));
+    assert_eq!(status(&built, "bad-route").unwrap()["parents"][0]["conditions"][0]["status"], "False");
+}
+
+#[tokio::test]
+async fn an_unreadable_gateway_keeps_its_hostname() {
+    let mut bad = gateway("a/g", &[("a.test", "Same")]);
+    bad.1["spec"]["listeners"][0]["tls"] = "strict".into();
+    let own = route("a/own", "a/g", &[], "/");
+    let wide = [gateway("b/g", &[("*.test", "Same")]), route("b/wide", "b/g", &[], "/")];
+    let late = ingress("c/late", "a.test", "/");
+    let built = build([bad, own].into_iter().chain(wide).chain([late]).collect()).await;
+
+    assert_eq!(["a.test/", "b.test/"].map(|url| built.serves(url)), ["404", "b/wide"]);
+    assert_eq!(built.events("a", "Unreadable").len(), 1);
+    assert!(built.events("c", "HostClaimed")[0].contains("belongs to the namespace a"));
+}
+
+#[tokio::test]
+async fn an_unreadable_status_has_no_effect() {
+    let mut objects = vec![gateway("a/g", &[("a.test", "Same")]), route("a/own", "a/g", &[], "/")];
+    for (_, object) in &mut objects {
+        object["status"] = json!({"conditions": [{"status": true, "observedGeneration": "1"}], "parents": 7});
+    }
+
+    assert_eq!(build(objects).await.serves("a.test/"), "a/own");
 }
 
 #[tokio::test]
