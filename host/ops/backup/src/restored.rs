@@ -4,16 +4,17 @@
 //! new host lacks those that it knows.
 
 use crate::volumes::NodeState;
+use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{
     ANY_NODE, EXPECTS_DATA, FOLDER, NOT_REPORTED, ORPHANS, PersistentVolume, Phase,
 };
 use orlop_cacher::storage::{self, StorageError};
 use orlop_store::{Op, Pages, Span, Store, StoreError, Txn};
-use orlop_types::prelude::*;
 use orlop_types::resources::PERSISTENT_VOLUMES;
 use orlop_types::{kind, nullable};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 pub(crate) const VOLUMES: &str = "/registry/persistentvolumes/";
 const NODES: &str = "/registry/minions/";
@@ -92,12 +93,13 @@ pub async fn mark_restored(
     // Nodes that cannot report have not recorded which volumes have data either.
     let mut is_recorded = true;
     for (key, mut manifest) in read(store, NODES).await? {
-        let node: NodeState = decode(&key, &manifest)?;
+        let node: Arc<Object> = decode(&key, &manifest)?;
         if node.annotation(FOLDER).is_none() {
             continue;
         }
 
-        let is_current = is_current(node.kubelet_version().unwrap_or_default());
+        let is_current =
+            is_current(decode::<NodeState>(&key, &manifest)?.kubelet_version().unwrap_or_default());
         is_recorded &= is_current;
         if is_current || node.name() == own_node {
             json_patch::merge(&mut manifest, &json!({"metadata": {"labels": {ORPHANS: NOT_REPORTED}}}));

@@ -134,7 +134,8 @@ mod tests {
     fn unrenewed_lease_means_no_leader() {
         let leases = [
             json!({"metadata": {"name": "kube-scheduler"}, "spec": {"renewTime": "2030-01-01T00:00:00.000000Z"}}),
-].map(decoded);
+        ]
+        .map(decoded);
         for (now, is_missing) in [("2030-01-01T00:00:20Z", false), ("2030-01-01T00:05:00Z", true)] {
             let mut report = Report::default();
             leaders(&leases, now.parse().unwrap(), &mut report);

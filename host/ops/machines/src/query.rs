@@ -16,8 +16,11 @@ use orlop_join::master::{Master, Masters, PATH};
 use orlop_join::token::{JoinToken, NAMESPACE, Role, SECRET_PREFIX};
 use orlop_join::trust;
 use orlop_types::coordination::v1::Lease;
-use orlop_types::core::v1::{self, ConfigMap, Endpoints, Secret};
+use orlop_types::core::v1::{ConfigMap, Endpoints, NodeSystemInfo, Secret};
+use orlop_types::meta::v1::ObjectMeta;
 use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
+use orlop_types::{kind, nullable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -117,12 +120,44 @@ impl View {
     }
 }
 
-impl From<v1::Node> for Node {
-    fn from(node: v1::Node) -> Self {
+/// A view of a Node. It lacks the times that a node writes, because one unreadable Node would stop every join and upgrade.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StoredNode {
+    metadata: ObjectMeta,
+    spec: NodeSpec,
+    status: NodeStatus,
+}
+
+kind!(StoredNode, NODES, metadata);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeSpec {
+    unschedulable: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NodeStatus {
+    #[serde(deserialize_with = "nullable")]
+    conditions: Vec<Condition>,
+    node_info: NodeSystemInfo,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Condition {
+    r#type: String,
+    status: String,
+}
+
+impl From<StoredNode> for Node {
+    fn from(node: StoredNode) -> Self {
         Self {
             name: node.name().to_owned(),
-            version: node.kubelet_version().and_then(Version::parse),
-            is_ready: node.is_ready(),
+            version: Version::parse(&node.status.node_info.kubelet_version),
+            is_ready: node.status.conditions.iter().any(|it| it.r#type == "Ready" && it.status == "True"),
             is_drained: node.annotation(DRAINED).is_some(),
             labels: node.metadata.labels.unwrap_or_default(),
         }
@@ -135,7 +170,7 @@ impl From<v1::Node> for Node {
 /// [`ApiError`]
 pub async fn nodes(client: &dyn ApiClient, resource_version: Option<u64>) -> Result<Vec<Node>, ApiError> {
     let options = ListOptions { resource_version, ..ListOptions::default() };
-    Api::<v1::Node>::all(client).list_each(&options).await?.map(|node| Ok(node?.into())).collect()
+    Api::<StoredNode>::all(client).list_each(&options).await?.map(|node| Ok(node?.into())).collect()
 }
 
 async fn masters(client: &HttpsClient) -> Result<Vec<Master>> {
@@ -188,7 +223,7 @@ async fn ready(
 ) -> Result<Option<String>> {
     let lease = Api::<Lease>::namespaced(client, "kube-node-lease").get_opt(name).await?;
     let renewed = lease.and_then(|lease| lease.spec?.renew_time);
-    let node = Api::<v1::Node>::all(client).get_opt(name).await?.map(Node::from).unwrap_or_default();
+    let node = Api::<StoredNode>::all(client).get_opt(name).await?.map(Node::from).unwrap_or_default();
 
     let missing = if renewed.is_none_or(|renewed| renewed.0 < since) {
         "the node has not reported to the cluster"
@@ -251,7 +286,7 @@ async fn relabel(client: &HttpsClient, name: &str, previous: Option<&Record>, re
         return Ok(());
     }
 
-    match Api::<v1::Node>::all(client)
+    match Api::<StoredNode>::all(client)
         .patch(name, Patch::merge(json!({"metadata": {"labels": labels}})))
         .await
     {
@@ -299,8 +334,23 @@ pub async fn answer(client: &HttpsClient, query: Query) -> Result<Value> {
                 return Err(error.into());
             }
         }
-        Query::Forget { node } => _ = Api::<v1::Node>::all(client).delete(node).await?,
+        Query::Forget { node } => _ = Api::<StoredNode>::all(client).delete(node).await?,
         Query::Record(changes) => record(client, changes).await?,
     }
     Ok(Value::Null)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_that_a_node_has_written_does_not_make_it_unreadable() {
+        let time = "9999-12-31T23:59:59Z";
+        let stored = json!({
+            "spec": {"taints": [{"key": "a", "effect": "NoExecute", "timeAdded": time}]},
+            "status": {"conditions": [{"type": "Ready", "status": "True", "lastHeartbeatTime": time}]},
+        });
+        assert!(Node::from(StoredNode::from_manifest(&stored).unwrap()).is_ready);
+    }
 }

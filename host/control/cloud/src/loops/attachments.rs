@@ -1,9 +1,10 @@
 //! Attaches volumes to instances, like the controller side of a CSI driver. Nodes do the rest.
 
-use super::{Loops, Requeue, nodes};
+use super::nodes::Node;
+use super::{Loops, Requeue};
 use crate::provider::{Attached, Incomplete};
 use orlop_client::Patch;
-use orlop_types::core::v1::{Node, PersistentVolume};
+use orlop_types::core::v1::PersistentVolume;
 use orlop_types::prelude::*;
 use orlop_types::storage::v1::VolumeAttachment;
 use serde_json::{Value, json};
@@ -14,8 +15,8 @@ const INSTANCE: &str = "csi.alpha.kubernetes.io/node-id";
 impl Loops {
     /// Returns the instance ID of a node.
     pub(super) async fn instance_of(&self, name: &str) -> Result<String, Incomplete> {
-        let node = self.api::<Node>().get_opt(name).await?.filter(|node| nodes::cloud(node) == self.name());
-        let id = node.as_ref().map(nodes::provider_id).filter(|id| !id.is_empty());
+        let node = self.api::<Node>().get_opt(name).await?.filter(|node| node.cloud() == self.name());
+        let id = node.as_ref().map(Node::provider_id).filter(|id| !id.is_empty());
 
         id.map(str::to_owned).ok_or_else(|| {
             Incomplete::Failed(format!("the node {name} is not an instance of the cloud {}", self.name()))

@@ -1,7 +1,8 @@
 //! Services of type LoadBalancer. The finalizer records which cloud owns a Service, so that no two clouds serve it.
 
+use super::nodes::Node;
 use super::watches::INDEX;
-use super::{Key, Loops, RESYNC, Requeue, nodes, reference};
+use super::{Key, Loops, RESYNC, Requeue, reference};
 use crate::provider::{Incomplete, Ingress};
 use orlop_client::Patch;
 use orlop_types::core::v1::{LoadBalancerIngress, Service, ServicePort};
@@ -115,8 +116,8 @@ impl Loops {
         let mut annotations = service.metadata.annotations.clone().unwrap_or_default();
         annotations.remove(LAST_APPLIED);
 
-        let targets = self.own_nodes().filter(nodes::is_target);
-        let instances: Vec<String> = targets.map(|node| nodes::provider_id(&node).to_owned()).collect();
+        let targets = self.own_nodes().filter(Node::is_target);
+        let instances: Vec<String> = targets.map(|node| node.provider_id().to_owned()).collect();
 
         json!({
             "name": name_of(service), "ports": ports, "instances": instances, "annotations": annotations,

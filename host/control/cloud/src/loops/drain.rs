@@ -1,10 +1,10 @@
 //! Drains a node like `kubectl drain`, with evictions that respect PodDisruptionBudgets.
 
 use super::Loops;
-use super::nodes::{DRAIN_TAINT, has_taint, no_schedule};
+use super::nodes::{DRAIN_TAINT, Node, no_schedule};
 use crate::provider::Incomplete;
 use orlop_client::ListOptions;
-use orlop_types::core::v1::{Node, Pod};
+use orlop_types::core::v1::Pod;
 use orlop_types::pods::PodProgress;
 use orlop_types::prelude::*;
 use serde_json::json;
@@ -20,7 +20,7 @@ impl Loops {
     /// Succeeds once no evictable pod is left. It does not wait for a node that is not ready, which cannot confirm
     /// terminations.
     pub(super) async fn drain(&self, node: &Node) -> Result<(), Incomplete> {
-        if !has_taint(node, DRAIN_TAINT) {
+        if !node.has_taint(DRAIN_TAINT) {
             let now = jiff::Timestamp::now().as_second().to_string();
             let taints = [node.taints(), &[no_schedule(DRAIN_TAINT, Some(now))]].concat();
             self.patch_node(node, json!({ "spec": { "unschedulable": true, "taints": taints } })).await?;

@@ -1,12 +1,12 @@
 //! The lifecycle of an Instance: `Pending`, `Provisioning`, `Joining` and `Running`, then `Draining` and `Deleting`
 //! after deletion. `Failed` replaces the first two while the provider returns errors.
 
-use super::nodes::{self, CLOUD_LABEL, NOT_READY_POLL_INTERVAL, NodeChange, SpecChange};
+use super::nodes::{CLOUD_LABEL, NOT_READY_POLL_INTERVAL, Node, NodeChange, SpecChange};
 use super::{Loops, Requeue, reference};
 use crate::provider::{Incomplete, Machine, State};
 use orlop_client::{DeleteOptions, Patch};
 use orlop_gateway::JOIN_TOKEN;
-use orlop_types::core::v1::{Node, Taint};
+use orlop_types::core::v1::Taint;
 use orlop_types::meta::v1::Time;
 use orlop_types::orlop::{Instance, InstancePhase as Phase, InstanceStatus};
 use orlop_types::prelude::*;
@@ -172,7 +172,7 @@ impl Loops {
     /// afterwards.
     async fn bind(&self, instance: &Instance) -> Result<Option<Node>, Incomplete> {
         let Some(node) = self.api::<Node>().get_opt(node_name(instance)).await? else { return Ok(None) };
-        let id = nodes::provider_id(&node);
+        let id = node.provider_id();
         if !id.is_empty() && id != provider_id(instance) {
             return Err(Incomplete::Failed(format!(
                 "the Node {} belongs to another instance, {id}",
@@ -205,7 +205,7 @@ impl Loops {
     async fn node_of(&self, instance: &Instance) -> Result<Option<Node>, Incomplete> {
         let id = provider_id(instance);
         let node = self.api::<Node>().get_opt(node_name(instance)).await?;
-        Ok(node.filter(|node| !id.is_empty() && nodes::provider_id(node) == id))
+        Ok(node.filter(|node| !id.is_empty() && node.provider_id() == id))
     }
 
     async fn deprovision(&self, instance: &mut Instance) -> Requeue {

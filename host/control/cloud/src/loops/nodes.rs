@@ -5,9 +5,12 @@ use super::{Key, Loops, RESYNC, Requeue, decoded, reference};
 use crate::provider::{Incomplete, Machine, State};
 use orlop_client::{DeleteOptions, Patch};
 use orlop_plugin::manifest::cloud::Feature;
-use orlop_types::core::v1::{Node, Taint};
+use orlop_types::core::v1::{NodeAddress, NodeCondition, NodeSpec, Taint};
+use orlop_types::meta::v1::ObjectMeta;
 use orlop_types::prelude::*;
-use serde::Serialize;
+use orlop_types::resources::NODES;
+use orlop_types::{kind, nullable};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -24,23 +27,57 @@ const ATTACH_ANNOTATION: &str = "volumes.kubernetes.io/controller-managed-attach
 /// How often the provider is polled while one of its nodes is not ready.
 pub(super) const NOT_READY_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Returns the name of the node's cloud, or an empty string.
-pub(super) fn cloud(node: &Node) -> &str {
-    node.label(CLOUD_LABEL).unwrap_or_default()
+/// A view of a Node without its images and resources. It is decoded for every watch event.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Node {
+    metadata: ObjectMeta,
+    pub(super) spec: NodeSpec,
+    status: NodeStatus,
 }
 
-/// Returns the ID of the node's instance, or an empty string.
-pub(super) fn provider_id(node: &Node) -> &str {
-    node.spec().provider_id.as_deref().unwrap_or_default()
+kind!(Node, NODES, metadata);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeStatus {
+    #[serde(deserialize_with = "nullable")]
+    conditions: Vec<NodeCondition>,
+    #[serde(deserialize_with = "nullable")]
+    addresses: Vec<NodeAddress>,
 }
 
-/// Whether load balancers may send traffic to the node.
-pub(super) fn is_target(node: &Node) -> bool {
-    node.label(EXCLUDED).is_none() && !has_taint(node, DRAIN_TAINT)
-}
+impl Node {
+    /// Returns the name of its cloud, or an empty string.
+    pub(super) fn cloud(&self) -> &str {
+        self.label(CLOUD_LABEL).unwrap_or_default()
+    }
 
-pub(super) fn has_taint(node: &Node, key: &str) -> bool {
-    node.taints().iter().any(|taint| taint.key == key)
+    /// Returns the ID of its instance, or an empty string.
+    pub(super) fn provider_id(&self) -> &str {
+        self.spec.provider_id.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn internal_ip(&self) -> Option<&str> {
+        Some(&self.status.addresses.iter().find(|it| it.type_ == "InternalIP")?.address)
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.status.conditions.is_condition_true("Ready")
+    }
+
+    /// Whether load balancers may send traffic to it.
+    pub(super) fn is_target(&self) -> bool {
+        self.label(EXCLUDED).is_none() && !self.has_taint(DRAIN_TAINT)
+    }
+
+    pub(super) fn taints(&self) -> &[Taint] {
+        self.spec.taints.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn has_taint(&self, key: &str) -> bool {
+        self.taints().iter().any(|taint| taint.key == key)
+    }
 }
 
 pub(super) fn no_schedule(key: &str, value: Option<String>) -> Taint {
@@ -68,7 +105,9 @@ impl Loops {
     /// The nodes that are instances of this cloud, in the order of their names.
     pub(super) fn own_nodes(&self) -> impl Iterator<Item = Node> {
         let all = self.caches.nodes.by_index(INDEX, self.name());
-        all.into_iter().filter_map(|node| decoded(&node)).filter(|node| !provider_id(node).is_empty())
+        all.into_iter()
+            .filter_map(|node| decoded::<Node>(&node))
+            .filter(|node| !node.provider_id().is_empty())
     }
 
     pub(super) async fn nodes(&self) -> Requeue {
@@ -79,11 +118,11 @@ impl Loops {
         let mut again = RESYNC;
         let mut stop = None;
         for node in self.caches.nodes.list().iter().filter_map(|node| decoded::<Node>(node)) {
-            let id = provider_id(&node);
-            let is_own = cloud(&node) == self.name();
+            let id = node.provider_id();
+            let is_own = node.cloud() == self.name();
             let found = if id.is_empty() { by_name.get(node.name()) } else { by_id.get(id) };
             let done = match found {
-                Some(machine) if is_own || cloud(&node).is_empty() => self.describe(&node, machine).await,
+                Some(machine) if is_own || node.cloud().is_empty() => self.describe(&node, machine).await,
                 None if is_own && !node.is_ready() && !id.is_empty() => self.delete_stale_node(&node).await,
                 _ => continue,
             };
@@ -105,11 +144,11 @@ impl Loops {
         let mut change = NodeChange::default();
         let labels = machine.labels().chain([(CLOUD_LABEL, self.name())]);
         change.labels.extend(labels.filter(|(key, _)| node.label(key).is_none()));
-        change.spec.provider_id = provider_id(node).is_empty().then_some(&machine.id);
+        change.spec.provider_id = node.provider_id().is_empty().then_some(&machine.id);
 
         let is_off = !node.is_ready() && machine.state == State::Stopped;
         let is_known = node.is_ready() || machine.state != State::Unknown;
-        if is_known && has_taint(node, SHUTDOWN) != is_off {
+        if is_known && node.has_taint(SHUTDOWN) != is_off {
             let others = node.taints().iter().filter(|taint| taint.key != SHUTDOWN).cloned();
             change.spec.taints = Some(others.chain(is_off.then(|| no_schedule(SHUTDOWN, None))).collect());
         }
@@ -142,7 +181,7 @@ impl Loops {
 
     /// Deletes a Node whose instance is gone. Absence from a list is not enough, because pages can shift while listing.
     async fn delete_stale_node(&self, node: &Node) -> Result<(), Incomplete> {
-        let id = provider_id(node);
+        let id = node.provider_id();
         if self.provider.call::<Option<Machine>>("getInstance", json!({ "id": id })).await?.is_some() {
             return Ok(());
         }

@@ -1,11 +1,10 @@
 //! The provider's routes to the pods of each node.
 
-use super::{Loops, RESYNC, Requeue, nodes};
+use super::nodes::Node;
+use super::{Loops, RESYNC, Requeue};
 use ipnet::Ipv4Net;
 use orlop_plugin::manifest::cloud::Feature;
-use orlop_types::core::v1::Node;
 use orlop_types::orlop::ClusterCidr;
-use orlop_types::prelude::*;
 use serde::Serialize;
 use serde_json::json;
 
@@ -21,9 +20,9 @@ impl Route {
     /// Returns the route to a node, once it has a pod CIDR and an address.
     pub(super) fn to(node: &Node) -> Option<Self> {
         Some(Self {
-            destination: node.spec().pod_cidr.clone().filter(|cidr| !cidr.is_empty())?,
-            gateway: node.addresses("InternalIP").next().filter(|address| !address.is_empty())?.to_owned(),
-            instance: nodes::provider_id(node).to_owned(),
+            destination: node.spec.pod_cidr.clone().filter(|cidr| !cidr.is_empty())?,
+            gateway: node.internal_ip().filter(|address| !address.is_empty())?.to_owned(),
+            instance: node.provider_id().to_owned(),
         })
     }
 

@@ -1,11 +1,11 @@
 //! Provisions and deletes volumes, like the controller side of a CSI driver.
 
-use super::nodes::CLOUD_LABEL;
+use super::nodes::{CLOUD_LABEL, Node};
 use super::{Loops, Requeue, reference};
 use crate::provider::{Disk, Incomplete};
 use orlop_apimachinery::quantity::{Format, Quantity};
 use orlop_client::{DeleteOptions, ListOptions, Patch};
-use orlop_types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec};
+use orlop_types::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec};
 use orlop_types::prelude::*;
 use orlop_types::rules;
 use orlop_types::storage::v1::{StorageClass, VolumeAttachment};

@@ -1,6 +1,6 @@
 //! Maps object changes to keys. The loops' own writes produce no keys, or failures would be retried without backoff.
 
-use super::nodes::{self, CLOUD_LABEL};
+use super::nodes::{CLOUD_LABEL, Node};
 use super::routes::Route;
 use super::{Key, decoded, volumes};
 use crate::SYSTEM;
@@ -10,7 +10,7 @@ use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{Cache, Delta, Informer, ListOptions, WorkQueue};
 use orlop_plugin::manifest::cloud::Feature;
 use orlop_types::Kind;
-use orlop_types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Service};
+use orlop_types::core::v1::{PersistentVolume, PersistentVolumeClaim, Service};
 use orlop_types::orlop::Instance;
 use orlop_types::prelude::*;
 use orlop_types::resources::{
@@ -134,13 +134,12 @@ impl Watcher<'_> {
                 queue.add_after(Key::Nodes, BATCH_INTERVAL);
             }
 
-            let has_moved = differs(|old, new| {
-                nodes::cloud(old) == nodes::cloud(new) && nodes::provider_id(old) == nodes::provider_id(new)
-            });
+            let has_moved =
+                differs(|old, new| old.cloud() == new.cloud() && old.provider_id() == new.provider_id());
             if has_moved || differs(|old, new| Route::to(old) == Route::to(new)) {
                 queue.add_after(Key::Routes, BATCH_INTERVAL);
             }
-            if has_moved || differs(|old, new| nodes::is_target(old) == nodes::is_target(new)) {
+            if has_moved || differs(|old, new| old.is_target() == new.is_target()) {
                 queue.add_after(Key::Balancers, BATCH_INTERVAL);
             }
         })

@@ -6,8 +6,6 @@
 use super::VolumeError;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{FOLDER, PersistentVolume};
-use orlop_types::core::v1::{NodeCondition, Taint};
-use orlop_types::meta::v1::ObjectMeta;
 use orlop_types::prelude::*;
 use orlop_types::resources::NODES;
 use orlop_types::{kind, nullable};
@@ -18,16 +16,15 @@ use std::sync::Arc;
 /// A new node has this taint for a moment after it has become ready.
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 
-/// Whether a Node can receive volumes.
+/// Whether a Node can receive volumes. It has no times, because one unreadable Node would stop a restore.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct NodeState {
-    metadata: ObjectMeta,
     spec: Spec,
     status: Status,
 }
 
-kind!(NodeState, NODES, metadata);
+kind!(NodeState, NODES);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -38,11 +35,25 @@ struct Spec {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(default)]
+struct Taint {
+    key: String,
+    effect: String,
+}
+
+#[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Status {
     #[serde(deserialize_with = "nullable")]
-    conditions: Vec<NodeCondition>,
+    conditions: Vec<Condition>,
     node_info: NodeInfo,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Condition {
+    r#type: String,
+    status: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -53,7 +64,7 @@ struct NodeInfo {
 
 impl NodeState {
     pub(super) fn is_ready(&self) -> bool {
-        self.status.conditions.is_condition_true("Ready")
+        self.status.conditions.iter().any(|it| it.r#type == "Ready" && it.status == "True")
     }
 
     pub(crate) fn kubelet_version(&self) -> Option<&str> {

@@ -1,10 +1,9 @@
 //! Drains a node, respecting PodDisruptionBudgets.
 
-use super::{DRAINED, Result};
+use super::{DRAINED, Result, StoredNode};
 use orlop_apimachinery::Reason;
 use orlop_client::https::HttpsClient;
 use orlop_client::{Api, ListOptions, Patch};
-use orlop_types::core::v1::Node;
 use orlop_types::pods::PodProgress;
 use orlop_types::prelude::*;
 use serde_json::{Value, json};
@@ -12,7 +11,7 @@ use serde_json::{Value, json};
 /// Leaves an existing cordon unmarked, so that it is not removed later.
 pub(super) async fn cordon(client: &HttpsClient, node: &str) -> Result<()> {
     let closed = json!({"metadata": {"annotations": {DRAINED: "true"}}, "spec": {"unschedulable": true}});
-    patch_if(client, node, |node| !node.is_unschedulable(), closed).await
+    patch_if(client, node, |node| !node.spec.unschedulable, closed).await
 }
 
 pub(super) async fn uncordon(client: &HttpsClient, node: &str) -> Result<()> {
@@ -24,10 +23,10 @@ pub(super) async fn uncordon(client: &HttpsClient, node: &str) -> Result<()> {
 async fn patch_if(
     client: &HttpsClient,
     name: &str,
-    is_needed: fn(&Node) -> bool,
+    is_needed: fn(&StoredNode) -> bool,
     patch: Value,
 ) -> Result<()> {
-    let nodes = Api::<Node>::all(client);
+    let nodes = Api::<StoredNode>::all(client);
     if nodes.get_opt(name).await?.as_ref().is_some_and(is_needed)
         && let Err(error) = nodes.patch(name, Patch::merge(patch)).await
         && !error.is_not_found()
