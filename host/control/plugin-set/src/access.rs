@@ -8,7 +8,6 @@
 //! Built-in plugins and their manifests are part of the binary. For them, `spec.grants` defaults to the manifest's
 //! permissions, and built-in controllers keep upstream's service accounts.
 
-use super::crds::CRDS;
 use super::discovery::Discovery;
 use super::object::StageError;
 use super::set::{ActivePlugin, PluginSets};
@@ -21,6 +20,7 @@ use orlop_client::write::{Op, Write};
 use orlop_controller_manager::{Declaration, Grant};
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Kind, Manifest};
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -224,8 +224,8 @@ pub fn needs(manifest: &Manifest) -> Vec<Permission> {
 #[must_use]
 pub fn crd_permission() -> Permission {
     Permission {
-        api_groups: vec![CRDS.group.to_string()],
-        resources: vec![CRDS.resource.to_string()],
+        api_groups: vec![CUSTOM_RESOURCE_DEFINITIONS.group.to_string()],
+        resources: vec![CUSTOM_RESOURCE_DEFINITIONS.resource.to_string()],
         verbs: vec!["create".to_owned(), "update".to_owned()],
         ..Permission::default()
     }
@@ -239,11 +239,18 @@ pub(crate) async fn may_install_crds(
     verb: &str,
 ) -> Result<bool, ApiError> {
     let is_granted = grants(&plugin.grants).iter().any(|grant| {
-        let is_cluster_wide =
-            plugin.namespaces().is_none() || grant.api_groups.iter().any(|group| **group == *CRDS.group);
-        is_cluster_wide && grant.allows(verb, &CRDS.group, &CRDS.resource, "")
+        let is_cluster_wide = plugin.namespaces().is_none()
+            || grant.api_groups.iter().any(|group| **group == *CUSTOM_RESOURCE_DEFINITIONS.group);
+        is_cluster_wide
+            && grant.allows(
+                verb,
+                &CUSTOM_RESOURCE_DEFINITIONS.group,
+                &CUSTOM_RESOURCE_DEFINITIONS.resource,
+                "",
+            )
     });
-    Ok(is_granted || access.allows(&UserInfo::plugin(&plugin.object), verb, &CRDS, "").await?)
+    Ok(is_granted
+        || access.allows(&UserInfo::plugin(&plugin.object), verb, &CUSTOM_RESOURCE_DEFINITIONS, "").await?)
 }
 
 /// Whether this is the resource of Namespaces, of which a confined plugin can read its own.

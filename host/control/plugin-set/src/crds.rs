@@ -13,11 +13,10 @@ use orlop_client::{Api, ApiClient, ApiError, DynamicApi};
 use orlop_plugin::{Digest, Manifest};
 use orlop_types::definition::{Definition, Scope};
 use orlop_types::nullable;
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-
-pub use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS as CRDS;
 
 /// The annotation with the name of the `Plugin` that manages a CRD. An owner reference would delete the CRD with it.
 const OWNER: &str = "orlop.dev/plugin";
@@ -171,7 +170,7 @@ impl Installation<'_> {
 
         let name = &wanted.metadata.name;
         let mut crd = Crd::deserialize(json!({
-            "apiVersion": CRDS.api_version(),
+            "apiVersion": CUSTOM_RESOURCE_DEFINITIONS.api_version(),
             "kind": "CustomResourceDefinition",
             "metadata": { "name": name },
             "spec": wanted.spec,

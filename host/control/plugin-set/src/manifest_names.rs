@@ -8,7 +8,6 @@ mod settings;
 
 pub(crate) use scopes::mismatches as scope_mismatches;
 
-use super::crds::CRDS;
 use super::declarations::resolve_without_cluster;
 use super::vocabulary::{self, Known, Lists, NameError};
 use orlop_apimachinery::Gvr;
@@ -22,6 +21,7 @@ use orlop_plugin::manifest::{AdmissionManifest, Permission, SchedulerManifest};
 use orlop_plugin::{Manifest, did_you_mean};
 use orlop_queries::Read;
 use orlop_registry::Row;
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 
 /// Fields of pods that the host computes, as `wit/scheduler` lists them.
 const COMPUTED: [&str; 11] = [
@@ -95,7 +95,9 @@ fn names(manifest: &Manifest) -> Vec<String> {
         found.read(&format!("queries.reads[{i}]"), read);
     }
     for (i, crd) in manifest.custom_resource_definitions.iter().enumerate() {
-        if let Some(id) = type_of(&CRDS.api_version(), &CRDS.resource) {
+        if let Some(id) =
+            type_of(&CUSTOM_RESOURCE_DEFINITIONS.api_version(), &CUSTOM_RESOURCE_DEFINITIONS.resource)
+        {
             found.note(&format!("customResourceDefinitions[{i}]"), vocabulary::fields(id, crd));
         }
     }

@@ -109,6 +109,8 @@ pub(super) fn kind_of(resource: &str) -> String {
         "replicasets" => "ReplicaSet",
         "replicationcontrollers" => "ReplicationController",
         "limitranges" => "LimitRange",
+        "rolebindings" => "RoleBinding",
+        "clusterroles" => "ClusterRole",
         plural => {
             let single = plural.strip_suffix('s').unwrap_or(plural);
             let mut letters = single.chars();

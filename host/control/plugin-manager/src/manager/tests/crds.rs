@@ -4,7 +4,7 @@ use super::rollouts::inline;
 use super::*;
 use orlop_plugin_fixtures::controller::widgets;
 use orlop_plugin_set::access::crd_permission;
-use orlop_plugin_set::crds::CRDS;
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 
 const NAME: &str = "widgets.example.org";
 
@@ -24,7 +24,7 @@ async fn start() -> Cluster {
 }
 
 fn fields(cluster: &Cluster) -> String {
-    let crd = cluster.api.peek(&CRDS, "", NAME).unwrap().to_value();
+    let crd = cluster.api.peek(&CUSTOM_RESOURCE_DEFINITIONS, "", NAME).unwrap().to_value();
     let properties =
         crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"].as_object().unwrap();
     BTreeSet::from_iter(properties.keys().cloned()).into_iter().collect()
@@ -46,7 +46,7 @@ async fn a_crd_only_grows_and_outlives_its_plugin() {
     cluster.active_revision("mine", 2).await;
     assert_eq!(fields(&cluster), "ab");
 
-    let before = cluster.api.peek(&CRDS, "", NAME).unwrap().to_value();
+    let before = cluster.api.peek(&CUSTOM_RESOURCE_DEFINITIONS, "", NAME).unwrap().to_value();
     cluster.apply("mine", json!({ "revision": 1 }));
     cluster.active_revision("mine", 1).await;
     cluster.apply("mine", json!({ "enabled": false }));
@@ -59,7 +59,7 @@ async fn a_crd_only_grows_and_outlives_its_plugin() {
     cluster.await_message("other", "does not belong to this plugin, and cannot store v1.c").await;
     cluster.apply("other", spec("b"));
     cluster.until("other", "Active").await;
-    assert_eq!(cluster.api.peek(&CRDS, "", NAME).unwrap().to_value(), before);
+    assert_eq!(cluster.api.peek(&CUSTOM_RESOURCE_DEFINITIONS, "", NAME).unwrap().to_value(), before);
     cluster.stop().await;
 }
 
@@ -72,7 +72,7 @@ async fn a_wildcard_in_one_namespace_does_not_install_a_crd() {
 
     cluster.apply("mine", confined);
     cluster.await_message("mine", "may not create CRDs").await;
-    assert!(cluster.api.peek(&CRDS, "", NAME).is_none());
+    assert!(cluster.api.peek(&CUSTOM_RESOURCE_DEFINITIONS, "", NAME).is_none());
     assert!(cluster.status("mine", "needs").as_array().unwrap().contains(&json!(crd_permission())));
     cluster.stop().await;
 }
