@@ -31,6 +31,7 @@ mod release;
 mod releases;
 mod scripts;
 mod shell;
+mod string_paths;
 mod suite;
 mod third_party;
 mod tidy;

@@ -1,8 +1,9 @@
 //! Workspace rules that no lint checks: the direction of dependencies, which crate may use each heavy library, that
-//! every crate inherits the workspace's lints, and that each release has its own version.
+//! every crate inherits the workspace's lints, that clients read objects through types, and that each release has its own
+//! version.
 
-use crate::layers;
 use crate::shell::{cargo, output, root};
+use crate::{layers, string_paths};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::fs;
@@ -46,6 +47,7 @@ pub(crate) fn check() -> Result<()> {
             }
         }
     }
+    violations.extend(string_paths::violations()?);
     violations.extend(version_violation(
         &fs::read_to_string(root().join("CHANGELOG.md"))?,
         env!("CARGO_PKG_VERSION"),
