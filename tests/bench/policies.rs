@@ -3,16 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
-use orlop_apimachinery::Gvr;
 use orlop_network_policy::{Isolation, PolicyController};
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Host, at, wait_until};
+use orlop_types::resources::{NETWORK_POLICIES, PODS};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
-
-const PODS: Gvr = Gvr::new("", "v1", "pods");
-const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
 
 /// Each of 1,000 apps has ten pods. It allows ingress from the next app, and from all pods on another port.
 fn cluster() -> MemoryApi {
@@ -28,7 +25,7 @@ fn cluster() -> MemoryApi {
             let rules = json!([{"from": [{"podSelector": {"matchLabels": app(n + 1)}}]}, {"from": [{"podSelector": {}}], "ports": [{"port": 81}]}]);
             let spec =
                 json!({"podSelector": {"matchLabels": app(n)}, "policyTypes": ["Ingress"], "ingress": rules});
-            api.put(&POLICIES, json!({"metadata": metadata, "spec": spec})).unwrap();
+            api.put(&NETWORK_POLICIES, json!({"metadata": metadata, "spec": spec})).unwrap();
         }
     }
     api
@@ -46,8 +43,8 @@ fn main() {
     let passes = || client.reaches(at("10.88.0.2", 80), Duration::from_millis(2));
     wait_until("the rules are installed", || !passes());
     for (gvr, name, field, values) in [
-        (PODS, "p100", "/metadata/labels/app", [json!("1"), json!("100")]),
-        (POLICIES, "p0", "/spec/ingress/1/ports/0/port", [json!(80), json!(81)]),
+        (PODS.clone(), "p100", "/metadata/labels/app", [json!("1"), json!("100")]),
+        (NETWORK_POLICIES.clone(), "p0", "/spec/ingress/1/ports/0/port", [json!(80), json!(81)]),
     ] {
         let change = |n: usize| {
             std::thread::sleep(Duration::from_millis(500));

@@ -2,15 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
-use orlop_apimachinery::Gvr;
 use orlop_proxy::{Config, Mode, Proxy};
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Host, at, wait_until};
+use orlop_types::resources::{ENDPOINT_SLICES, SERVICES};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
-
-const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 fn main() {
     if orlop_tests::is_wanted("services") {
@@ -36,12 +34,15 @@ fn measure(mode: Mode) {
             json!({"name": name, "namespace": "default", "labels": {"kubernetes.io/service-name": name}});
         let service =
             json!({"metadata": metadata, "spec": {"clusterIP": address(n), "ports": [{"port": 80}]}});
-        api.put(&Gvr::new("", "v1", "services"), service).unwrap();
+        api.put(&SERVICES, service).unwrap();
         let endpoints = [1, 2].map(
             |i| json!({"addresses": [format!("10.88.0.{i}")], "nodeName": format!("n{}", (n + i) % 100)}),
         );
-        api.put(&SLICES, json!({"metadata": metadata, "endpoints": endpoints, "ports": [{"port": 8080}]}))
-            .unwrap();
+        api.put(
+            &ENDPOINT_SLICES,
+            json!({"metadata": metadata, "endpoints": endpoints, "ports": [{"port": 8080}]}),
+        )
+        .unwrap();
     }
     let mut informers = orlop_client::ServiceInformers::new(api.client());
     let config = Config { mode: Some(mode), ..Config::new("n0", None) };
@@ -52,7 +53,9 @@ fn measure(mode: Mode) {
     let change = |n| {
         std::thread::sleep(Duration::from_millis(300));
         let begun = Instant::now();
-        api.modify(&SLICES, "default", &format!("s{n}"), |slice| slice["ports"][0]["port"] = 8081.into());
+        api.modify(&ENDPOINT_SLICES, "default", &format!("s{n}"), |slice| {
+            slice["ports"][0]["port"] = 8081.into()
+        });
         while host.netns.dial(at(&address(n), 80)).unwrap().server != "new" {
             std::thread::sleep(Duration::from_millis(2));
         }

@@ -22,7 +22,6 @@ pub use dependency::{After, Dependency, DependencyError, MAX_DEPENDENCIES};
 pub use hardware::{GPU_RESOURCE, GPU_TYPE_PREFIX, GpuType, NodeFeature};
 pub use job::{JobPhase, JobSpec, JobStatus, Outcome, QueuedJob, reason};
 pub use orlop_job_conditions as condition;
-pub use orlop_types::resources::{ADVANCE_RESERVATIONS, BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS};
 pub use queue::{
     BatchQueue, Budget, DEFAULT_RETENTION, Homes, Period, Quantities, QueueCondition, QueueReason, QueueSpec,
     QueueStatus,

@@ -17,6 +17,7 @@ use orlop_apimachinery::Object;
 use orlop_types::coordination::v1::{Lease, LeaseSpec};
 use orlop_types::meta::v1::MicroTime;
 use orlop_types::prelude::*;
+use orlop_types::resources::LEASES;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -24,8 +25,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-pub use orlop_types::resources::LEASES;
 
 /// The Lease in `kube-system` with which each master announces its API server.
 pub mod apiserver {

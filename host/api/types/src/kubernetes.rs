@@ -2,9 +2,8 @@
 
 use crate::resources::*;
 use crate::{
-    admissionregistration, apiregistration, apps, authentication, authorization, autoscaling, batch,
-    certificates, coordination, core, discovery, kind, networking, node, policy, rbac, resource, scheduling,
-    storage,
+    admissionregistration, apiregistration, apps, authentication, authorization, batch, certificates,
+    coordination, core, discovery, kind, networking, node, policy, rbac, resource, scheduling, storage,
 };
 use std::sync::LazyLock;
 
@@ -53,10 +52,8 @@ macro_rules! optional_fields {
     )+};
 }
 
+// Each kind adds seconds to the build, so only those that a client reads are listed.
 kinds! {
-    admissionregistration::v1::ValidatingWebhookConfiguration: VALIDATING_WEBHOOK_CONFIGURATIONS,
-    admissionregistration::v1::MutatingWebhookConfiguration: MUTATING_WEBHOOK_CONFIGURATIONS,
-    admissionregistration::v1::ValidatingAdmissionPolicy: VALIDATING_ADMISSION_POLICIES,
     admissionregistration::v1::ValidatingAdmissionPolicyBinding: VALIDATING_ADMISSION_POLICY_BINDINGS,
     apiregistration::v1::APIService: API_SERVICES,
     apps::v1::DaemonSet: DAEMON_SETS,
@@ -67,7 +64,6 @@ kinds! {
     authentication::v1::TokenReview: TOKEN_REVIEWS,
     authorization::v1::SelfSubjectAccessReview: SELF_SUBJECT_ACCESS_REVIEWS,
     authorization::v1::SubjectAccessReview: SUBJECT_ACCESS_REVIEWS,
-    autoscaling::v2::HorizontalPodAutoscaler: HORIZONTAL_POD_AUTOSCALERS,
     batch::v1::CronJob: CRON_JOBS,
     batch::v1::Job: JOBS,
     certificates::v1::CertificateSigningRequest: CERTIFICATE_SIGNING_REQUESTS,
@@ -98,9 +94,6 @@ kinds! {
     rbac::v1::RoleBinding: ROLE_BINDINGS,
     rbac::v1::Role: ROLES,
     resource::v1::DeviceClass: DEVICE_CLASSES,
-    resource::v1::ResourceClaimTemplate: RESOURCE_CLAIM_TEMPLATES,
-    resource::v1::ResourceClaim: RESOURCE_CLAIMS,
-    resource::v1::ResourceSlice: RESOURCE_SLICES,
     scheduling::v1::PriorityClass: PRIORITY_CLASSES,
     storage::v1::CSIDriver: CSI_DRIVERS,
     storage::v1::CSINode: CSI_NODES,
@@ -110,7 +103,6 @@ kinds! {
 
 optional_fields! {
     HasSpec::Spec, spec:
-    admissionregistration::v1::ValidatingAdmissionPolicy => admissionregistration::v1::ValidatingAdmissionPolicySpec,
     apiregistration::v1::APIService => apiregistration::v1::APIServiceSpec,
     apps::v1::DaemonSet => apps::v1::DaemonSetSpec,
     apps::v1::Deployment => apps::v1::DeploymentSpec,
@@ -146,7 +138,6 @@ optional_fields! {
     authentication::v1::TokenReview => authentication::v1::TokenReviewStatus,
     authorization::v1::SelfSubjectAccessReview => authorization::v1::SubjectAccessReviewStatus,
     authorization::v1::SubjectAccessReview => authorization::v1::SubjectAccessReviewStatus,
-    autoscaling::v2::HorizontalPodAutoscaler => autoscaling::v2::HorizontalPodAutoscalerStatus,
     batch::v1::CronJob => batch::v1::CronJobStatus,
     batch::v1::Job => batch::v1::JobStatus,
     certificates::v1::CertificateSigningRequest => certificates::v1::CertificateSigningRequestStatus,
@@ -160,6 +151,5 @@ optional_fields! {
     core::v1::Service => core::v1::ServiceStatus,
     networking::v1::Ingress => networking::v1::IngressStatus,
     policy::v1::PodDisruptionBudget => policy::v1::PodDisruptionBudgetStatus,
-    resource::v1::ResourceClaim => resource::v1::ResourceClaimStatus,
     storage::v1::VolumeAttachment => storage::v1::VolumeAttachmentStatus,
 }

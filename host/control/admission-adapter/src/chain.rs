@@ -345,10 +345,11 @@ fn rule(rule: &Rule, operation: Operation, gvr: &Gvr, subresource: &str) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_types::resources::{DEPLOYMENTS, PODS};
 
     #[test]
     fn rules_match_like_webhook_rules() {
-        let pods = Gvr::new("", "v1", "pods");
+        let pods = PODS.clone();
         let with = |resources: &[&str]| Rule {
             operations: vec!["CREATE".into()],
             api_groups: vec![String::new()],
@@ -374,11 +375,6 @@ mod tests {
             );
         }
         assert!(!rule(&with(&["pods"]), Operation::Update, &pods, ""));
-        assert!(!rule(
-            &with(&["deployments"]),
-            Operation::Create,
-            &Gvr::new("apps", "v1", "deployments"),
-            ""
-        ));
+        assert!(!rule(&with(&["deployments"]), Operation::Create, &DEPLOYMENTS, ""));
     }
 }

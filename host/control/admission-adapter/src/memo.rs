@@ -191,15 +191,16 @@ pub(super) fn is_idle(link: &Link, at: usize, request: &AdmissionRequest, prefet
 mod tests {
     use super::*;
     use orlop_apimachinery::UserInfo;
-    use orlop_apimachinery::{Gvk, Gvr, Object};
+    use orlop_apimachinery::{Gvk, Object};
     use orlop_client::admission::Operation;
+    use orlop_types::resources::{NODES, PODS};
     use serde_json::{Value, json};
 
     fn request() -> AdmissionRequest {
         AdmissionRequest {
             uid: "1".into(),
             operation: Operation::Create,
-            gvr: Gvr::new("", "v1", "pods"),
+            gvr: PODS.clone(),
             gvk: Gvk::new("", "v1", "Pod"),
             subresource: String::new(),
             namespace: "a".into(),
@@ -242,7 +243,7 @@ mod tests {
             AdmissionRequest { object: Some(json!({"spec": {"a": 1}})), ..request() },
             AdmissionRequest { object: None, ..request() },
             AdmissionRequest { old_object: Some(Arc::new(old)), ..request() },
-            AdmissionRequest { gvr: Gvr::new("", "v1", "nodes"), ..request() },
+            AdmissionRequest { gvr: NODES.clone(), ..request() },
             AdmissionRequest { gvk: Gvk::new("", "v1", "Node"), ..request() },
             AdmissionRequest { subresource: "status".into(), ..request() },
         ] {

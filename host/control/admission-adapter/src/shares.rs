@@ -284,6 +284,7 @@ mod tests {
     use super::*;
     use crate::tests::create;
     use orlop_plugin_set::access::user_info;
+    use orlop_types::resources::SERVICES;
     use serde_json::json;
 
     #[test]
@@ -298,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_write_counts_until_it_is_cached_or_has_expired() {
-        let gvr = Gvr::new("", "v1", "services");
+        let gvr = SERVICES.clone();
         let list = SharedList::new(gvr, "It", 3000);
         let growth =
             |name: &str| Growth { key: ("a".into(), name.into()), cost: 600, added: 600, dry_run: false };

@@ -22,7 +22,7 @@ use orlop_plugin_fixtures::admission;
 use orlop_plugin_manager::PluginManager;
 use orlop_plugin_set::policy;
 use orlop_testkit::MemoryApi;
-use orlop_types::resources::PLUGINS;
+use orlop_types::resources::{NAMESPACES, PLUGINS, PODS, PRIORITY_CLASSES, SERVICES};
 use serde_json::json;
 
 async fn door(
@@ -59,7 +59,7 @@ pub(super) fn create(namespace: &str, user: UserInfo) -> AdmissionRequest {
     AdmissionRequest {
         uid: "7c0cb6a8".into(),
         operation: Operation::Create,
-        gvr: Gvr::new("", "v1", "pods"),
+        gvr: PODS.clone(),
         gvk: Gvk::new("", "v1", "Pod"),
         subresource: String::new(),
         namespace: namespace.into(),
@@ -83,9 +83,9 @@ pub(super) fn denied(verdict: &Verdict) -> &str {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn verdicts_and_objects_are_returned_in_order() {
     let (door, _policy, cancel) = door(admission::plugin("It", admission::ALLOW), &with("It", "{}")).await;
-    assert!(door.handles(Operation::Create, &Gvr::new("", "v1", "pods"), ""));
-    assert!(!door.handles(Operation::Delete, &Gvr::new("", "v1", "pods"), ""));
-    assert!(!door.handles(Operation::Create, &Gvr::new("", "v1", "services"), ""));
+    assert!(door.handles(Operation::Create, &PODS, ""));
+    assert!(!door.handles(Operation::Delete, &PODS, ""));
+    assert!(!door.handles(Operation::Create, &SERVICES, ""));
     let mut requests: Vec<AdmissionRequest> = (0..100)
         .map(|i| AdmissionRequest { object: Some(json!({ "n": i })), ..create("shop", anybody()) })
         .collect();
@@ -105,7 +105,7 @@ async fn a_denial_without_a_status_is_forbidden() {
     assert_eq!(denied(&verdicts[0]), "pods \"web\" is forbidden: denied by an admission plugin");
     // A plugin that is not listed is disabled.
     policy.send_replace(Arc::new(PluginPolicy::parse(&with("", "{}")).unwrap()));
-    assert!(!door.handles(Operation::Create, &Gvr::new("", "v1", "pods"), ""));
+    assert!(!door.handles(Operation::Create, &PODS, ""));
     cancel.cancel();
 }
 
@@ -174,7 +174,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     };
     put("namespaces", json!({ "metadata": { "name": "shop" }, "status": { "phase": "Active" } }));
     put("namespaces", json!({ "metadata": { "name": "going" } }));
-    api.modify(&Gvr::new("", "v1", "namespaces"), "", "going", |namespace| {
+    api.modify(&NAMESPACES, "", "going", |namespace| {
         namespace["status"]["phase"] = json!("Terminating");
     });
     put("serviceaccounts", json!({ "metadata": { "name": "default", "namespace": "shop" } }));
@@ -184,7 +184,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
             { "type": "Container", "max": { "memory": "1Gi" }, "default": { "memory": "64Mi" } }
         ] } }),
     );
-    let classes = Gvr::new("scheduling.k8s.io", "v1", "priorityclasses");
+    let classes = PRIORITY_CLASSES.clone();
     for (name, value, default) in [("usual", 7, true), ("high", 9, false)] {
         let class = json!({ "metadata": { "name": name }, "value": value, "globalDefault": default });
         api.put(&classes, class).unwrap();
@@ -306,7 +306,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let mut sets = manager.sets();
     sets.wait_for(|set| set.plugins.contains_key("deny-service-external-ips")).await.unwrap();
     let service = AdmissionRequest {
-        gvr: Gvr::new("", "v1", "services"),
+        gvr: SERVICES.clone(),
         object: Some(json!({ "spec": { "externalIPs": ["192.0.2.1"] } })),
         ..create("shop", anybody())
     };

@@ -20,7 +20,6 @@ use orlop_plugin_api::PluginChunk;
 pub use orlop_plugin_api::labels::UNUSED;
 use orlop_types::Decode as _;
 use orlop_types::resources::PLUGIN_CHUNKS;
-pub use orlop_types::resources::PLUGIN_CHUNKS as CHUNKS;
 use serde_json::{Value, json};
 use std::io::{self, Read};
 use std::num::NonZero;

@@ -36,8 +36,8 @@ use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
 use orlop_plugin_api::ConditionReason;
 pub use orlop_plugin_api::annotations::MODULE;
+pub use orlop_plugin_api::labels::BUILTIN as BUILTIN_LABEL;
 pub use orlop_plugin_api::{AuditSpec, FinalizerPolicy};
-pub use orlop_types::resources::PLUGINS;
 pub use program::Program;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,6 +47,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The plugins embedded in the binary, as object name and module.
 pub type Builtins = &'static [(&'static str, EmbeddedModule)];
+
+/// The reason for refusing a plugin that lacks a permission.
+pub const FORBIDDEN: &str = "Forbidden";
+/// The reason for refusing a module of which a chunk does not exist.
+pub const CHUNK_MISSING: &str = "ChunkMissing";
+/// The reason if the cluster contradicts what a plugin declares.
+pub const INVALID_DECLARATION: &str = "InvalidDeclaration";
+/// The reason for refusing a revision that cannot be rolled out as `spec.rollout` specifies.
+pub const ROLLOUT_IMPOSSIBLE: &str = "RolloutImpossible";
+/// The reason why a Plugin is not Ready if `spec.revision` overrides a later change of its spec.
+pub const PINNED: &str = "Pinned";
+/// The reason of the conditions about finalizers that no active revision handles, or would handle after an update.
+pub const STRANDED_FINALIZERS: &str = "StrandedFinalizers";
+
+/// The condition that is false while a master reports that the plugin's RBAC objects are insufficient.
+pub const ROLES_BOUND: &str = "RolesBound";
+/// The condition that is false if the requested revision has refused its configuration.
+pub const CONFIG_ACCEPTED: &str = "ConfigAccepted";
+/// The condition that is false while objects have a stranded finalizer, and unknown while they are being counted.
+pub const FINALIZERS_HANDLED: &str = "FinalizersHandled";
 
 /// The default of `spec.revisionHistoryLimit`.
 const HISTORY: u64 = 10;

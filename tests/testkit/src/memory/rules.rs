@@ -101,24 +101,59 @@ pub(super) fn confine(subresource: &str, before: &Value, after: &mut Value) -> R
 }
 
 pub(super) fn kind_of(resource: &str) -> String {
-    let kind = match resource {
-        "endpoints" => "Endpoints",
-        "endpointslices" => "EndpointSlice",
-        "configmaps" => "ConfigMap",
-        "serviceaccounts" => "ServiceAccount",
-        "replicasets" => "ReplicaSet",
-        "replicationcontrollers" => "ReplicationController",
-        "limitranges" => "LimitRange",
-        "rolebindings" => "RoleBinding",
-        "clusterroles" => "ClusterRole",
-        plural => {
-            let single = plural.strip_suffix('s').unwrap_or(plural);
-            let mut letters = single.chars();
-            return letters.next().map(|c| c.to_uppercase().chain(letters).collect()).unwrap_or_default();
-        }
+    let is_plural_of = |kind: &&&str| {
+        let stem = kind.strip_suffix('y').unwrap_or(kind).to_lowercase();
+        resource.strip_prefix(&stem).is_some_and(|ending| ["", "s", "es", "ies"].contains(&ending))
     };
-    kind.into()
+    if let Some(kind) = IRREGULAR_KINDS.iter().find(is_plural_of) {
+        return (*kind).to_owned();
+    }
+
+    let mut letters = resource.strip_suffix('s').unwrap_or(resource).chars();
+    letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
 }
+
+/// The kinds that are not their capitalized resource without its last letter. Their types refuse another `kind`.
+const IRREGULAR_KINDS: &[&str] = &[
+    "APIService",
+    "CSIDriver",
+    "CSINode",
+    "CertificateSigningRequest",
+    "ClusterRole",
+    "ClusterRoleBinding",
+    "ConfigMap",
+    "CronJob",
+    "DaemonSet",
+    "DeviceClass",
+    "EndpointSlice",
+    "Endpoints",
+    "HorizontalPodAutoscaler",
+    "Ingress",
+    "IngressClass",
+    "LimitRange",
+    "MutatingWebhookConfiguration",
+    "NetworkPolicy",
+    "PersistentVolume",
+    "PersistentVolumeClaim",
+    "PodDisruptionBudget",
+    "PriorityClass",
+    "ReplicaSet",
+    "ReplicationController",
+    "ResourceClaim",
+    "ResourceClaimTemplate",
+    "ResourceQuota",
+    "ResourceSlice",
+    "RoleBinding",
+    "RuntimeClass",
+    "ServiceAccount",
+    "ServiceCIDR",
+    "StatefulSet",
+    "StorageClass",
+    "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionPolicyBinding",
+    "ValidatingWebhookConfiguration",
+    "VolumeAttachment",
+];
 
 pub(super) fn parse(body: &[u8]) -> Result<Value, Status> {
     serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("the body is not JSON: {e}")))

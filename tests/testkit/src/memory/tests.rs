@@ -5,8 +5,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use orlop_apimachinery::Reason;
 use orlop_client::{PatchType, WatchEvent, WatchOptions};
-
-static PODS: Gvr = Gvr::new("", "v1", "pods");
+use orlop_types::resources::PODS;
 
 fn pod(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "d", "labels": {"app": name}},

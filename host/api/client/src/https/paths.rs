@@ -129,15 +129,13 @@ pub(super) fn deletion(options: &DeleteOptions) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    static PODS: Gvr = Gvr::new("", "v1", "pods");
-    static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles");
+    use orlop_types::resources::{CLUSTER_ROLES, PODS};
 
     #[test]
     fn paths_match_kubernetes() {
         let status = ResourceRef::new(&PODS, "shop", "web").subresource("status");
         assert_eq!(Target::object(&status).unwrap().as_str(), "/api/v1/namespaces/shop/pods/web/status");
-        let role = ResourceRef::new(&ROLES, "", "system:node/..");
+        let role = ResourceRef::new(&CLUSTER_ROLES, "", "system:node/..");
         let path = "/apis/rbac.authorization.k8s.io/v1/clusterroles/system%3Anode%2F..";
         assert_eq!(Target::object(&role).unwrap().as_str(), path);
         for name in ["", ".", ".."] {

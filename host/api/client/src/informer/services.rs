@@ -5,12 +5,11 @@
 
 use super::{Cache, Delta, Informer};
 use crate::api::{ApiClient, ListOptions};
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Object;
+use orlop_types::resources::{ENDPOINT_SLICES, SERVICES};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-const SERVICES: Gvr = Gvr::new("", "v1", "services");
-const ENDPOINT_SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 const BY_SERVICE: &str = "service";
 
@@ -66,8 +65,8 @@ impl ServiceInformers {
                 slice.label(SERVICE_NAME_LABEL).map(|name| format!("{}/{name}", slice.namespace())),
             )
         };
-        let mut services = Informer::new(self.client.clone(), SERVICES, ListOptions::default());
-        let mut slices = Informer::new(self.client, ENDPOINT_SLICES, ListOptions::default())
+        let mut services = Informer::new(self.client.clone(), SERVICES.clone(), ListOptions::default());
+        let mut slices = Informer::new(self.client, ENDPOINT_SLICES.clone(), ListOptions::default())
             .with_deltas()
             .with_index(BY_SERVICE, Box::new(service_key));
         for subscriber in &self.subscribers {

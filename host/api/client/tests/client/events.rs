@@ -1,16 +1,15 @@
 //! Tests of the Events that the recorder writes to the API.
 
 use jiff::Timestamp;
-use orlop_apimachinery::{Gvr, Status};
+use orlop_apimachinery::Status;
 use orlop_client::write::Reference;
 use orlop_client::{ApiError, EventRecorder, EventSource, Occurrence};
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::EVENTS;
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-
-static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 fn happened(message: &str) -> Occurrence {
     Occurrence {

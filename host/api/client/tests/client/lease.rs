@@ -1,8 +1,9 @@
 //! Tests of leader election against an in-memory API, with paused time.
 
-use orlop_client::lease::{IsSole, LEASES};
+use orlop_client::lease::IsSole;
 use orlop_client::{ApiError, Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 use orlop_testkit::{MemoryApi, Verb};
+use orlop_types::resources::LEASES;
 use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::{AuditConfig, AuditLogLimits};
-use orlop_apimachinery::{Gvr, UserInfo};
+use orlop_apimachinery::UserInfo;
 use orlop_client::ResourceRef;
+use orlop_types::resources::CONFIG_MAPS;
 use std::path::Path;
 
 const POLICY: &str = "
@@ -97,7 +98,7 @@ fn streams_are_logged_at_start_and_end() {
         drop(watch);
         assert_eq!(events(directory, "watch", "ResponseComplete").await.len(), 2);
         // In-process components are audited too.
-        let maps = Gvr::new("", "v1", "configmaps");
+        let maps = CONFIG_MAPS.clone();
         let client = f.server.loopback(UserInfo::master("system:part"));
         client.get(ResourceRef::new(&maps, "default", "none")).await.unwrap_err();
         let own = async {

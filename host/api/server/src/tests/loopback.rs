@@ -7,9 +7,7 @@ use orlop_client::admission::{Admission, AdmissionRequest, Operation, Verdict};
 use orlop_client::{
     DeleteOptions, Informer, ListOptions, PatchType, ResourceRef, WatchEvent, WatchOptions, WriteOptions,
 };
-
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static POD: Gvr = Gvr::new("", "v1", "pods");
+use orlop_types::resources::{CONFIG_MAPS, PODS};
 
 fn body(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
@@ -72,12 +70,12 @@ fn identities_are_authorized_in_process_too() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(UserInfo::new("jane", Vec::<String>::new()));
-        let refused = client.list(&POD, &ListOptions::default()).await.unwrap_err();
+        let refused = client.list(&PODS, &ListOptions::default()).await.unwrap_err();
         assert!(refused.is(Reason::Forbidden));
         assert!(refused.to_string().contains("User \"jane\" cannot list resource \"pods\""), "{refused}");
         let controller =
             f.server.loopback(UserInfo::service_account("kube-system", "replicaset-controller", ""));
-        controller.list(&POD, &ListOptions::default()).await.unwrap();
+        controller.list(&PODS, &ListOptions::default()).await.unwrap();
     });
 }
 

@@ -1,6 +1,7 @@
 //! The resource usage of nodes and pods, as the nodes report it.
 
 use super::*;
+use orlop_types::resources::POD_METRICS;
 
 /// The response of the mock node.
 pub(super) const SUMMARY: &str = r#"{
@@ -46,7 +47,7 @@ fn usage_is_fetched_from_the_nodes() {
         assert_eq!(others["items"], json!([]));
 
         let client = f.server.loopback(orlop_apimachinery::UserInfo::master("test"));
-        let gvr = orlop_apimachinery::Gvr::new("metrics.k8s.io", "v1beta1", "pods");
+        let gvr = POD_METRICS.clone();
         let listed = orlop_client::ApiClient::list(&*client, &gvr, &Default::default()).await.unwrap();
         assert_eq!(listed.items.len(), 1);
 

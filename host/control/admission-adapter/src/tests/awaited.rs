@@ -4,7 +4,7 @@ use super::*;
 use orlop_plugin_manager::ModuleStore;
 use orlop_plugin_set::access::GrantsOnly;
 use orlop_testkit::eventually;
-use orlop_types::resources::PLUGINS;
+use orlop_types::resources::{NAMESPACES, PLUGINS, SERVICES};
 use std::path::PathBuf;
 
 /// Builds a plugin that is too large for a revision even when gzipped.
@@ -43,7 +43,7 @@ impl Place {
     /// Activates `mine`, stops the server and removes the file.
     async fn new(failure_policy: &str) -> Self {
         let api = Arc::new(MemoryApi::new());
-        api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "default" } })).unwrap();
+        api.put(&NAMESPACES, json!({ "metadata": { "name": "default" } })).unwrap();
         let (directory, wasm) = (tempfile::tempdir().unwrap(), large("Mine", admission::DENY));
         let place = Self { api, directory, wasm };
         std::fs::write(place.file(), &place.wasm).unwrap();
@@ -113,7 +113,7 @@ impl Server {
     }
 
     fn sees_services(&self) -> bool {
-        self.door.handles(Operation::Create, &Gvr::new("", "v1", "services"), "")
+        self.door.handles(Operation::Create, &SERVICES, "")
     }
 
     async fn stop(self) {
@@ -132,7 +132,7 @@ async fn requests_are_denied_until_the_plugin_is_loaded() {
     let server = place.server();
     server.loaded().await;
     assert_eq!(server.ask().await, LOADING);
-    let services = AdmissionRequest { gvr: Gvr::new("", "v1", "services"), ..create("shop", anybody()) };
+    let services = AdmissionRequest { gvr: SERVICES.clone(), ..create("shop", anybody()) };
     assert_eq!(denied(&server.door.validate(&mut [services.clone()]).await[0]), "");
     // Requests that repair the plugin are admitted.
     let plugin = AdmissionRequest { gvr: PLUGINS.clone(), ..create("", anybody()) };

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_plugin_set::comparison::{Candidate, Mode};
 use orlop_testkit::eventually;
-use orlop_types::resources::PLUGINS;
+use orlop_types::resources::{NAMESPACES, PLUGINS};
 use serde_json::Value;
 
 pub(super) struct Fixture {
@@ -47,7 +47,7 @@ impl Fixture {
         let builtins = Box::leak(Box::new([("it", orlop_plugin_set::object::EmbeddedModule::Plain(bytes))]));
         let manager = Arc::new(PluginManager::new(runtime.clone(), builtins, policy.subscribe()));
         let api = Arc::new(MemoryApi::new());
-        api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "default" } })).unwrap();
+        api.put(&NAMESPACES, json!({ "metadata": { "name": "default" } })).unwrap();
         let (cancel, tasks) = (CancellationToken::new(), TaskTracker::new());
         tasks.spawn(manager.clone().run(api.client(), cancel.clone()));
         let door = PluginAdmission::start(

@@ -7,6 +7,7 @@ use crate::finalizers::{Input, Removal};
 use orlop_apimachinery::Object;
 use orlop_plugin::admission::{Outcome, Request, operation};
 use orlop_testkit::eventually;
+use orlop_types::resources::NAMESPACES;
 use serde_json::Value;
 
 const IMAGE: (&str, &str) = ("other/", r#"{"message":"untrusted image"}"#);
@@ -126,7 +127,7 @@ async fn a_namespace_is_finalized_as_kube_controller_manager_does_it() {
     let metadata = json!({ "name": "shop", "labels": { "other/": "" } });
     let stored = json!({ "metadata": metadata, "spec": { "finalizers": ["kubernetes"] }, "status": { "phase": "Terminating" } });
     let request = AdmissionRequest {
-        gvr: Gvr::new("", "v1", "namespaces"),
+        gvr: NAMESPACES.clone(),
         subresource: "finalize".into(),
         object: Some(json!({ "metadata": metadata, "spec": {}, "status": { "phase": "Active" } })),
         old_object: Some(Arc::new(Object::from_value(&stored).unwrap())),

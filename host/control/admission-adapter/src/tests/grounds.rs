@@ -5,6 +5,7 @@ use super::lookups::declaring;
 use super::*;
 use orlop_client::admission::Grounds;
 use orlop_testkit::eventually;
+use orlop_types::resources::{NAMESPACES, PODS};
 
 fn reads_namespace(name: &str) -> Vec<u8> {
     declaring(name, admission::ALLOW, |admission| {
@@ -25,7 +26,7 @@ fn memoizing(body: &str) -> Vec<u8> {
 async fn await_grounds(door: &PluginAdmission) -> Arc<dyn Grounds> {
     let mut grounds = None;
     let exist = || {
-        grounds = door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "");
+        grounds = door.grounds(Operation::Create, &PODS, "");
         grounds.is_some()
     };
     eventually("there are grounds", exist).await.unwrap();
@@ -35,7 +36,7 @@ async fn await_grounds(door: &PluginAdmission) -> Arc<dyn Grounds> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn verdicts_depend_on_the_plugins_and_their_context() {
     let fixture = Fixture::over(reads_namespace("It"), "{}", |api| api.client()).await;
-    let now = || fixture.door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "");
+    let now = || fixture.door.grounds(Operation::Create, &PODS, "");
     eventually("the namespaces are known", || now().is_some()).await.unwrap();
     let known = now().unwrap();
     fixture.door.mutate(&mut [create("default", anybody())]).await;
@@ -44,7 +45,7 @@ async fn verdicts_depend_on_the_plugins_and_their_context() {
     assert!(!known.hold(), "a lookup bypassed the cache");
 
     let known = now().unwrap();
-    fixture.api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "shop" } })).unwrap();
+    fixture.api.put(&NAMESPACES, json!({ "metadata": { "name": "shop" } })).unwrap();
     eventually("the new namespace counts", || !known.hold()).await.unwrap();
 
     let known = now().unwrap();
@@ -58,7 +59,7 @@ async fn verdicts_depend_on_the_plugins_and_their_context() {
 async fn verdicts_that_used_random_numbers_are_never_reused() {
     let body = "(drop (call $random_get (i32.const 4096) (i32.const 16)))";
     let (door, _policy, cancel) = door(memoizing(body), &with("It", "{}")).await;
-    let grounds = || door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "");
+    let grounds = || door.grounds(Operation::Create, &PODS, "");
     let before = await_grounds(&door).await;
 
     for _ in 0..3 {
@@ -85,8 +86,7 @@ async fn only_the_verdicts_of_calls_that_read_the_clock_are_not_reused() {
     assert!(link.plugin.clock_reads() > 0);
     assert_eq!(link.active.health.calls(), link.plugin.clock_reads() + 1);
     assert!(!before.hold());
-    let holds =
-        || door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "").is_some_and(|now| now.hold());
+    let holds = || door.grounds(Operation::Create, &PODS, "").is_some_and(|now| now.hold());
     eventually("new grounds hold", holds).await.unwrap();
     cancel.cancel();
 }

@@ -4,7 +4,7 @@ use super::candidates::Fixture;
 use super::*;
 use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_testkit::eventually;
-use orlop_types::resources::PLUGINS;
+use orlop_types::resources::{LEASES, NODES, PLUGINS, PODS, SECRETS};
 use serde_json::Value;
 
 /// Traps if the name of the first request has six letters, and otherwise does `then`.
@@ -88,15 +88,12 @@ async fn a_broken_user_plugin_stops_neither_heartbeats_nor_the_control_plane() {
     fixture
         .install("mine", &admission::build(&manifest.to_string(), "", "(i32.const 32)", "unreachable"))
         .await;
-    let leases = Gvr::new("coordination.k8s.io", "v1", "leases");
+    let leases = LEASES.clone();
     assert_eq!(
         ask(&fixture, AdmissionRequest { gvr: leases, ..create("kube-node-lease", node()) }).await,
         ""
     );
-    assert_eq!(
-        ask(&fixture, AdmissionRequest { gvr: Gvr::new("", "v1", "nodes"), ..create("", node()) }).await,
-        ""
-    );
+    assert_eq!(ask(&fixture, AdmissionRequest { gvr: NODES.clone(), ..create("", node()) }).await, "");
     assert_eq!(ask(&fixture, create("kube-system", controller())).await, "");
     assert!(ask(&fixture, create("kube-system", node())).await.contains("failed calling"));
     assert!(ask(&fixture, create("shop", controller())).await.contains("failed calling"));
@@ -110,7 +107,7 @@ async fn a_node_does_not_pass_before_the_built_in_plugins_are_loaded() {
     let manager = PluginManager::new(runtime.clone(), &[], policy.subscribe());
     let (client, tasks, cancel) = (MemoryApi::new().client(), TaskTracker::new(), CancellationToken::new());
     let door = PluginAdmission::start(runtime, &manager, policy.subscribe(), client, tasks, cancel).unwrap();
-    let own = AdmissionRequest { gvr: Gvr::new("", "v1", "nodes"), ..create("", node()) };
+    let own = AdmissionRequest { gvr: NODES.clone(), ..create("", node()) };
     for request in [create("kube-system", node()), own, create("kube-system", controller())] {
         assert!(denied(&door.mutate(&mut [request]).await[0]).contains("loading its admission plugins"));
     }
@@ -186,8 +183,7 @@ fn fragile(resource: &str) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plugin_that_has_handled_only_secrets_is_not_suspended() {
     let fixture = fixture(fragile("secrets")).await;
-    let secret =
-        |request: AdmissionRequest| AdmissionRequest { gvr: Gvr::new("", "v1", "secrets"), ..request };
+    let secret = |request: AdmissionRequest| AdmissionRequest { gvr: SECRETS.clone(), ..request };
     assert_eq!(ask(&fixture, secret(create("shop", anybody()))).await, "");
 
     for _ in 0..3 {
@@ -201,7 +197,7 @@ async fn a_plugin_that_has_handled_only_secrets_is_not_suspended() {
 async fn a_stored_object_shows_that_a_newly_loaded_plugin_works() {
     let fixture = fixture(fragile("pods")).await;
     let pod = json!({ "metadata": { "namespace": "default", "name": "web" } });
-    fixture.api.put(&Gvr::new("", "v1", "pods"), pod).unwrap();
+    fixture.api.put(&PODS, pod).unwrap();
 
     for _ in 0..3 {
         assert!(ask(&fixture, poison("kube-system", anybody())).await.contains("failed calling"));
@@ -215,7 +211,7 @@ async fn a_plugin_that_has_never_worked_is_suspended_only_by_failures_in_kube_sy
     let fixture = fixture(fragile("pods")).await;
     let health = fixture.manager.sets().borrow().plugins["it"].health.clone();
     let pod = json!({ "metadata": { "namespace": "shop", "name": "poison" } });
-    fixture.api.put(&Gvr::new("", "v1", "pods"), pod).unwrap();
+    fixture.api.put(&PODS, pod).unwrap();
 
     for namespace in ["shop", "blog", "wiki"].repeat(3) {
         assert!(ask(&fixture, poison(namespace, anybody())).await.contains("failed calling"));
@@ -236,7 +232,7 @@ async fn a_latency_baseline_needs_an_object_of_kube_system() {
 
     for (namespace, is_enough) in [("shop", false), ("blog", false), ("kube-system", true)] {
         let pod = json!({ "metadata": { "namespace": namespace, "name": "web" } });
-        fixture.api.put(&Gvr::new("", "v1", "pods"), pod).unwrap();
+        fixture.api.put(&PODS, pod).unwrap();
 
         health.request_baseline();
         assert_eq!(ask(&fixture, create("shop", anybody())).await, "");

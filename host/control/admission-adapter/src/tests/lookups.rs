@@ -10,6 +10,7 @@ use orlop_client::{
     WriteOptions,
 };
 use orlop_testkit::eventually;
+use orlop_types::resources::{PODS, SERVICES};
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -231,12 +232,12 @@ async fn a_cluster_wide_context_has_the_objects_of_other_namespaces() {
     });
     let fixture = Fixture::over(wasm, "{}", |api| {
         let service = json!({ "metadata": { "namespace": "other", "name": "a" } });
-        api.put(&Gvr::new("", "v1", "services"), service).unwrap();
+        api.put(&SERVICES, service).unwrap();
         api.client()
     })
     .await;
 
-    let is_cached = || fixture.door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "").is_some();
+    let is_cached = || fixture.door.grounds(Operation::Create, &PODS, "").is_some();
     eventually("the context is cached", is_cached).await.unwrap();
     assert!(denied(&fixture.ask("web").await).contains("denied by an admission plugin"));
     fixture.cancel.cancel();
@@ -244,7 +245,7 @@ async fn a_cluster_wide_context_has_the_objects_of_other_namespaces() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_namespace_cannot_fill_a_cluster_wide_context() {
-    let services = Gvr::new("", "v1", "services");
+    let services = SERVICES.clone();
     let wasm = declaring("It", admission::ALLOW, |admission| {
         admission["context"] =
             json!([{ "name": "all", "apiVersion": "v1", "resource": "services", "clusterScoped": true }]);
@@ -295,7 +296,7 @@ async fn an_object_in_a_cluster_wide_context_cannot_get_a_plugin_suspended() {
             admission["context"] =
                 json!([{ "name": "all", "apiVersion": "v1", "resource": "services", "clusterScoped": true }]);
         });
-    let services = Gvr::new("", "v1", "services");
+    let services = SERVICES.clone();
     let fixture = Fixture::over(wasm, "{}", |api| {
         api.put(&services, json!({ "metadata": { "namespace": "tenant", "name": "odd" } })).unwrap();
         api.client()
@@ -329,7 +330,7 @@ async fn a_large_cluster_wide_context_does_not_excuse_a_broken_plugin() {
     });
     let fixture = Fixture::over(wasm, "{}", |api| {
         let large = json!({ "metadata": { "namespace": "a", "name": "a" }, "spec": "x".repeat(150_000) });
-        api.put(&Gvr::new("", "v1", "services"), large).unwrap();
+        api.put(&SERVICES, large).unwrap();
         api.client()
     })
     .await;

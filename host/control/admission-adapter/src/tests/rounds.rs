@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use orlop_plugin_set::{ActivePlugin, PluginSet};
 use orlop_queries::{Https, Image, Origin, Outbound, Outcome, SideEffects};
 use orlop_testkit::eventually;
-use orlop_types::resources::{NAMESPACES, PLUGINS, PODS};
+use orlop_types::resources::{LEASES, NAMESPACES, PLUGINS, PODS};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -141,7 +141,7 @@ async fn an_outage_denies_tenants_but_neither_suspends_the_policy_nor_stops_the_
     let controller =
         orlop_plugin_set::access::user_info("system:serviceaccount:kube-system:replicaset-controller");
     let heartbeat = AdmissionRequest {
-        gvr: Gvr::new("coordination.k8s.io", "v1", "leases"),
+        gvr: LEASES.clone(),
         ..create("kube-node-lease", UserInfo::new("system:node:w1", ["system:nodes"]))
     };
     for request in [create("kube-system", controller), heartbeat] {

@@ -2,16 +2,13 @@
 
 use super::hostile::{ANSWER, hostile, runtime};
 use super::*;
-use orlop_apimachinery::Gvr;
 use orlop_controller_manager::{Grant, ManagerOptions};
 use orlop_plugin_fixtures::controller::handler;
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::{CONFIG_MAPS, NAMESPACES};
 use serde_json::{Value, json};
 use tokio_util::sync::DropGuard;
 use tokio_util::task::TaskTracker;
-
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
 
 struct Cluster {
     api: MemoryApi,
@@ -23,7 +20,7 @@ struct Cluster {
 /// Runs a controller that gets one namespace in each call, and may write ConfigMaps.
 fn start(runtime: &Runtime, plugin: &Arc<ActivePlugin>, namespaces: u64) -> Cluster {
     let api = MemoryApi::new();
-    api.put(&CONFIGMAPS, json!({ "metadata": { "namespace": "n0", "name": "precious" } })).unwrap();
+    api.put(&CONFIG_MAPS, json!({ "metadata": { "namespace": "n0", "name": "precious" } })).unwrap();
     for i in 0..namespaces {
         api.put(&NAMESPACES, json!({ "metadata": { "name": format!("n{i}") } })).unwrap();
     }
@@ -82,7 +79,7 @@ async fn failed_and_refused_plans_degrade_a_controller_but_do_not_suspend_it() {
 
         let report = plugin.health.report();
         assert!(!report.open && report.last.as_ref().unwrap().1.contains(words), "{report:?}");
-        assert!(cluster.api.peek(&CONFIGMAPS, "n0", "precious").is_some());
+        assert!(cluster.api.peek(&CONFIG_MAPS, "n0", "precious").is_some());
     }
 }
 

@@ -3,11 +3,10 @@
 use crate::harness::{Cluster, plugin, value};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use orlop_apimachinery::Gvr;
 use orlop_builtin_controllers::certificatesigningrequest_approving::Approver;
 use orlop_builtin_controllers::node_ipam::NodeIpam;
 use orlop_testkit::MemoryApi;
-use orlop_types::resources::{CERTIFICATE_SIGNING_REQUESTS, NODES};
+use orlop_types::resources::{CERTIFICATE_SIGNING_REQUESTS, CONFIG_MAPS, LEASES, NODES};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -97,7 +96,7 @@ async fn a_token_is_for_a_new_node_and_not_for_one_that_exists() {
 fn with_serving_request() -> MemoryApi {
     let api = MemoryApi::new();
     let info = json!({"metadata": {"namespace": "kube-public", "name": "cluster-info"}, "data": {"network": "vxlan"}});
-    api.put(&Gvr::new("", "v1", "configmaps"), info).unwrap();
+    api.put(&CONFIG_MAPS, info).unwrap();
     let spec = json!({
         "signerName": "kubernetes.io/kubelet-serving", "request": STANDARD.encode(SERVING_REQUEST),
         "usages": ["digital signature", "server auth"], "username": "system:node:joins", "groups": ["system:nodes"],
@@ -136,7 +135,7 @@ async fn a_node_gets_no_serving_certificate_for_an_alias_of_the_api_server() {
     for aliases in ["api.example.com,joins", "192.0.2.7"] {
         let api = with_serving_request();
         let master = json!({"namespace": "kube-system", "name": "apiserver-1", "annotations": {"orlop.dev/aliases": aliases}});
-        api.put(&Gvr::new("coordination.k8s.io", "v1", "leases"), json!({"metadata": master})).unwrap();
+        api.put(&LEASES, json!({"metadata": master})).unwrap();
         let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.7"}]});
         api.put(&NODES, json!({"metadata": {"name": "joins"}, "status": status})).unwrap();
         let manifest = orlop_builtin_controllers::certificatesigningrequest_approving::MANIFEST;

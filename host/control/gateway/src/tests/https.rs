@@ -1,9 +1,9 @@
 //! `https` queries.
 
 use super::*;
-use orlop_apimachinery::Gvr;
 use orlop_queries::Https;
 use orlop_telemetry::metrics::Exposition;
+use orlop_types::resources::SERVICES;
 use std::time::Duration;
 
 fn query(method: &str, url: &str) -> Https {
@@ -173,7 +173,7 @@ async fn only_localhost_resolves_to_loopback() {
     let host = Host::new(&[named("web.shop.svc")]);
     let service =
         json!({ "metadata": { "namespace": "shop", "name": "web" }, "spec": { "clusterIP": "127.0.0.1" } });
-    host.api.put(&Gvr::new("", "v1", "services"), service).unwrap();
+    host.api.put(&SERVICES, service).unwrap();
     assert_fails(host.get("").await, "resolves only to loopback");
 }
 

@@ -7,10 +7,10 @@
 
 use crate::environment::Leases;
 use orlop_apimachinery::Object;
-use orlop_client::lease::LEASES;
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
 use orlop_plugin::Kind;
 use orlop_plugin_set::masters::Masters;
+use orlop_types::resources::LEASES;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::collections::HashMap;

@@ -32,10 +32,11 @@ use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::{PluginError, RuntimeOptions};
 use orlop_plugin_fixtures::admission;
 use orlop_plugin_set::ActivePlugin;
-use orlop_plugin_set::object::{PLUGINS, PluginSpec};
+use orlop_plugin_set::object::PluginSpec;
 use orlop_plugin_set::policy;
 use orlop_scheduler::planner::Role;
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::{EVENTS, NAMESPACES, PLUGINS};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -62,7 +63,7 @@ fn builtins() -> Builtins {
 /// An API that has seen a write, as every real one has before plugins are managed.
 fn used_api() -> Arc<MemoryApi> {
     let api = MemoryApi::new();
-    let namespaces = orlop_apimachinery::Gvr::new("", "v1", "namespaces");
+    let namespaces = NAMESPACES.clone();
     api.put(
         &namespaces,
         json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "default" } }),
@@ -227,7 +228,7 @@ impl Cluster {
     }
 
     fn events(&self) -> Vec<String> {
-        let events = self.api.peek_all(&orlop_apimachinery::Gvr::new("", "v1", "events"));
+        let events = self.api.peek_all(&EVENTS);
         events.iter().filter_map(|e| e.to_value()["reason"].as_str().map(ToOwned::to_owned)).collect()
     }
 }

@@ -7,8 +7,8 @@ use orlop_testkit::MemoryApi;
 /// Stores the missing chunks of a module, and returns the names of all.
 fn upload(api: &MemoryApi, module: &[u8]) -> Vec<String> {
     let chunks = split(module).unwrap();
-    for chunk in chunks.iter().filter(|chunk| api.peek(&CHUNKS, "", &chunk.name).is_none()) {
-        api.put(&CHUNKS, chunk.to_object()).unwrap();
+    for chunk in chunks.iter().filter(|chunk| api.peek(&PLUGIN_CHUNKS, "", &chunk.name).is_none()) {
+        api.put(&PLUGIN_CHUNKS, chunk.to_object()).unwrap();
     }
     chunks.into_iter().map(|chunk| chunk.name).collect()
 }
@@ -21,7 +21,7 @@ async fn an_edit_at_the_end_adds_one_chunk() {
     for (source, total) in [("first", 3), ("the second", 4)] {
         let module = [&interpreter, source.as_bytes()].concat();
         assert!(read(&api, &upload(&api, &module)).await.unwrap() == module);
-        assert_eq!(api.peek_all(&CHUNKS).len(), total);
+        assert_eq!(api.peek_all(&PLUGIN_CHUNKS).len(), total);
     }
 }
 
@@ -29,7 +29,7 @@ async fn an_edit_at_the_end_adds_one_chunk() {
 async fn invalid_chunks_are_errors() {
     let api = MemoryApi::new();
     let put = |name: String, data: Vec<u8>| {
-        api.put(&CHUNKS, Chunk { name: name.clone(), data }.to_object()).unwrap();
+        api.put(&PLUGIN_CHUNKS, Chunk { name: name.clone(), data }.to_object()).unwrap();
         vec![name]
     };
     let valid = |data: Vec<u8>| put(Digest::of(&data).hex(), data);

@@ -5,6 +5,7 @@ use orlop_plugin::Manifest;
 use orlop_plugin::manifest::{KindScope, Permission};
 use orlop_types::Decode;
 use orlop_types::definition::Definition;
+use orlop_types::resources::NODE_METRICS;
 use serde_json::{Value, json};
 
 const KIND: &str = "NetworkAttachment";
@@ -200,7 +201,7 @@ fn metrics_cannot_be_cached() {
     }
 
     for reader in readers {
-        let expected = Mismatch::NotWatchable(Gvr::new("metrics.k8s.io", "v1beta1", "nodes"));
+        let expected = Mismatch::NotWatchable(NODE_METRICS.clone());
         assert_eq!(Served::built_in().admit("m", &reader), Err(expected));
     }
 }

@@ -1,9 +1,10 @@
 //! Storing and reading interpreters, against an in-memory API.
 
 use super::*;
-use crate::chunks::{CHUNK_BYTES, CHUNKS, UNUSED};
+use crate::chunks::{CHUNK_BYTES, UNUSED};
 use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_testkit::MemoryApi;
+use orlop_types::resources::PLUGIN_CHUNKS;
 use serde_json::json;
 
 /// Its first two chunks are identical.
@@ -21,12 +22,14 @@ async fn a_master_stores_its_interpreter_and_restores_any_deleted_chunk() {
     assert!(provide(&api, &digest, &EMBEDDED).await.unwrap() == MODULE);
 
     for chunk in &chunks {
-        api.delete(ResourceRef::new(&CHUNKS, "", &chunk.name), &DeleteOptions::default()).await.unwrap();
+        api.delete(ResourceRef::new(&PLUGIN_CHUNKS, "", &chunk.name), &DeleteOptions::default())
+            .await
+            .unwrap();
         let error = provide(&api, &digest, &[]).await.unwrap_err().to_string();
         assert!(error.contains(&format!("`orlop plugin interpreters upload {digest}`")), "{error}");
 
         assert!(provide(&api, &digest, &EMBEDDED).await.unwrap() == MODULE);
-        assert_eq!(api.peek_all(&CHUNKS).len(), 3);
+        assert_eq!(api.peek_all(&PLUGIN_CHUNKS).len(), 3);
     }
 
     let downloaded = download(&api, &digest).await.unwrap();
@@ -40,11 +43,11 @@ async fn an_interpreter_that_is_used_again_is_not_collected() {
     for chunk in &packed.chunks {
         let mut object = chunk.to_object();
         object["metadata"]["labels"] = json!({ UNUSED: "true" });
-        api.put(&CHUNKS, object).unwrap();
+        api.put(&PLUGIN_CHUNKS, object).unwrap();
     }
 
     assert_eq!(provide(&api, &packed.digest, &[]).await.unwrap(), b"module");
-    assert!(api.peek_all(&CHUNKS).iter().all(|chunk| chunk.label(UNUSED).is_none()));
+    assert!(api.peek_all(&PLUGIN_CHUNKS).iter().all(|chunk| chunk.label(UNUSED).is_none()));
 }
 
 #[tokio::test]
@@ -52,7 +55,7 @@ async fn only_a_known_index_is_an_interpreter() {
     let api = MemoryApi::new();
     let put = |content: &str| {
         let chunk = Chunk::compress(content.as_bytes()).unwrap();
-        api.put(&CHUNKS, chunk.to_object()).unwrap();
+        api.put(&PLUGIN_CHUNKS, chunk.to_object()).unwrap();
         format!("sha256:{}", chunk.name)
     };
     let index =

@@ -1,12 +1,12 @@
 //! Reads a plugin's log from the other masters, and merges it with this master's.
 
 use crate::masters::Master;
-use crate::object::PLUGINS;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{AsyncBufReadExt, StreamExt, TryStreamExt, future};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{HttpsClient, HttpsConfig, ServerAddress};
+use orlop_types::resources::PLUGINS;
 use std::collections::HashSet;
 use std::io;
 use std::path::PathBuf;

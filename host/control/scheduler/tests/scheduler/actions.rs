@@ -2,14 +2,12 @@
 
 use crate::live::{EVENTS, Live, NODES, PODS, condition, node, node_of, pod};
 use crate::scripted::{Shared, scripted, wait};
-use orlop_apimachinery::Gvr;
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::framework::{Hooks, PluginError, PluginFactory, SchedulerPlugin, Verdict};
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::POD_DISRUPTION_BUDGETS;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-static BUDGETS: Gvr = Gvr::new("policy", "v1", "poddisruptionbudgets");
 
 fn important(name: &str, cpu: &str) -> Value {
     let mut pod = pod(name, cpu);
@@ -48,7 +46,7 @@ async fn victims_are_marked_and_terminate_gracefully() {
         "metadata": {"name": "spared", "namespace": "default"},
         "spec": {"selector": {"matchLabels": {"app": "spared"}}}, "status": {"disruptionsAllowed": 0},
     });
-    api.put(&BUDGETS, budget).unwrap();
+    api.put(&POD_DISRUPTION_BUDGETS, budget).unwrap();
     let bound = || ["low", "spared"].iter().all(|name| node_of(&api, name).is_some());
     eventually("both are bound", bound).await.unwrap();
 

@@ -1,11 +1,14 @@
 //! The whole scheduler against an API in memory.
 
-use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_apimachinery::{Reason, Status};
 use orlop_client::ApiError;
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::framework::PluginFactory;
 use orlop_scheduler::{Scheduler, SchedulerOptions};
 use orlop_testkit::{MemoryApi, Verb, eventually};
+pub(crate) use orlop_types::resources::EVENTS;
+pub(crate) use orlop_types::resources::NODES;
+pub(crate) use orlop_types::resources::PODS;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -13,10 +16,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
-pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
-pub(crate) static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 pub(crate) struct Live {
     /// The users for which a client was requested.

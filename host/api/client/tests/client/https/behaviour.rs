@@ -9,15 +9,11 @@ use orlop_client::{
     WatchEvent, WatchOptions, WatchStream, WriteOptions,
 };
 use orlop_testkit::eventually;
+use orlop_types::resources::{CLUSTER_ROLES, DEPLOYMENTS, PODS, SELF_SUBJECT_ACCESS_REVIEWS};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-static DEPLOYMENTS: Gvr = Gvr::new("apps", "v1", "deployments");
-static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles");
-static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "selfsubjectaccessreviews");
 
 fn body(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
@@ -128,11 +124,14 @@ async fn subresources_are_written(client: &dyn ApiClient) {
     client.update(at.subresource("scale"), body(&scale), &plain).await.unwrap();
     assert_eq!(client.get(at).await.unwrap().to_value()["spec"]["replicas"], 3);
 
-    let role = client.get(ResourceRef::new(&ROLES, "", "system:node")).await.unwrap();
+    let role = client.get(ResourceRef::new(&CLUSTER_ROLES, "", "system:node")).await.unwrap();
     assert_eq!(role.name(), "system:node");
     let question = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}});
-    let response = client.create(ResourceRef::new(&REVIEWS, "", ""), body(&question), &plain).await.unwrap();
+    let response = client
+        .create(ResourceRef::new(&SELF_SUBJECT_ACCESS_REVIEWS, "", ""), body(&question), &plain)
+        .await
+        .unwrap();
     assert_eq!(response.to_value()["status"]["allowed"], true);
 }
 

@@ -1,10 +1,11 @@
 //! A test cluster: masters that share an in-memory store, each behind a TCP proxy that can be cut.
 
-use orlop_apimachinery::{Gvr, UserInfo};
+use orlop_apimachinery::UserInfo;
 use orlop_apiserver::{ApiServer, Config, Parts};
 use orlop_client::{ApiClient, HttpsClient, HttpsConfig};
 use orlop_pki::{Names, Pki};
 use orlop_store::{MemoryStore, Store};
+pub(crate) use orlop_types::resources::CONFIG_MAPS;
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -16,7 +17,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 pub(crate) const LOCAL: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
 pub(crate) fn config_map(name: &str, value: &str) -> Value {

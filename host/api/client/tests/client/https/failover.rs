@@ -2,12 +2,12 @@
 
 use super::cluster::{CONFIG_MAPS, Cluster, config_map, settings};
 use bytes::Bytes;
-use orlop_apimachinery::Gvr;
 use orlop_client::{
     ApiClient, ApiError, HttpsClient, Informer, ListOptions, ResourceRef, ServerAddress, WatchOptions,
     WriteOptions,
 };
 use orlop_testkit::eventually;
+use orlop_types::resources::ENDPOINT_SLICES;
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::HashMap;
@@ -102,7 +102,7 @@ async fn masters_are_discovered_from_the_cluster() {
     let cluster = Cluster::start(2).await;
     // The client is configured with only one master.
     let client = HttpsClient::new(settings(&cluster.pki, &[cluster.gates[0].address])).unwrap();
-    let slices = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
+    let slices = ENDPOINT_SLICES.clone();
     let port = cluster.gates[1].address.port();
     let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
         "metadata": {"name": "more", "labels": {"kubernetes.io/service-name": "kubernetes"}},

@@ -4,7 +4,8 @@ use super::QueueAdmission;
 use orlop_admission::context::RequestCx;
 use orlop_apimachinery::{Object, Status};
 use orlop_auth::authz::Attributes;
-use orlop_batch::{BATCH_QUEUES, BatchQueue, QueueSpec};
+use orlop_batch::{BatchQueue, QueueSpec};
+use orlop_types::resources::BATCH_QUEUES;
 use serde::de::DeserializeOwned;
 use std::collections::HashSet;
 

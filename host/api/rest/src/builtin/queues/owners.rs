@@ -7,9 +7,10 @@ use orlop_admission::context::RequestCx;
 use orlop_apimachinery::json::path::{items, text};
 use orlop_apimachinery::{Object, OwnerReference, Status};
 use orlop_auth::authz::Attributes;
-use orlop_batch::{QUEUE_LABEL, QUEUED_JOBS, Submission};
+use orlop_batch::{QUEUE_LABEL, Submission};
 use orlop_cacher::cache::WatchCache;
 use orlop_registry::Row;
+use orlop_types::resources::QUEUED_JOBS;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::chunk_collector::tests::upload;
 use orlop_client::DeleteOptions;
-use orlop_plugin_set::chunks::CHUNKS;
+use orlop_types::resources::PLUGIN_CHUNKS;
 
 fn spec(api: &MemoryApi, wasm: &[u8]) -> Value {
     json!({ "source": { "chunks": upload(api, wasm) } })
@@ -44,7 +44,7 @@ async fn a_plugin_that_cannot_be_loaded_keeps_its_name() {
     cluster.apply("mine", json!({ "source": { "chunks": chunks } }));
     cluster.active_revision("mine", 1).await;
     cluster.stop().await;
-    api.delete(ResourceRef::new(&CHUNKS, "", &chunks[0]), &DeleteOptions::default()).await.unwrap();
+    api.delete(ResourceRef::new(&PLUGIN_CHUNKS, "", &chunks[0]), &DeleteOptions::default()).await.unwrap();
 
     let cluster = Cluster::start(api).await;
     cluster.put("other", &admission::plugin("Mine", admission::ALLOW));

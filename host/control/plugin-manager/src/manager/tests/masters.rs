@@ -6,10 +6,10 @@ use super::*;
 use orlop_admission_adapter::PluginAdmission;
 use orlop_apimachinery::{Gvk, Gvr, UserInfo};
 use orlop_client::admission::{Admission, AdmissionRequest, Operation, Verdict};
-use orlop_client::lease::LEASES;
 use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
 use orlop_plugin_set::comparison::{Example, Mode};
 use orlop_testkit::eventually_async;
+use orlop_types::resources::{LEASES, NAMESPACES};
 
 const DENIED: &str = "denied by an admission plugin";
 
@@ -120,7 +120,7 @@ async fn a_master_without_the_module_rejects_matching_requests_even_as_the_leade
     let first = leader().await;
     let api = first.api.clone();
     let shop = json!({ "metadata": { "name": "shop", "labels": { "checked": "yes" } } });
-    api.put(&Gvr::new("", "v1", "namespaces"), shop).unwrap();
+    api.put(&NAMESPACES, shop).unwrap();
 
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, large("Mine", admission::DENY)).unwrap();

@@ -6,10 +6,10 @@ use ed25519_dalek::SigningKey;
 use orlop_client::DeleteOptions;
 use orlop_plugin::Digest;
 use orlop_plugin_fixtures::interpreter::code;
-use orlop_plugin_set::chunks::CHUNKS;
 use orlop_plugin_set::interpreter::{Packed, index_name, pack};
 use orlop_plugin_set::policy::signature;
 use orlop_plugin_set::program::{Files, join};
+use orlop_types::resources::PLUGIN_CHUNKS;
 
 fn manifest() -> String {
     serde_json::from_str::<Value>(&admission::manifest("Mine")).unwrap().to_string()
@@ -32,13 +32,15 @@ fn interpreter() -> Packed {
 }
 
 fn upload_interpreter(api: &MemoryApi) {
-    for chunk in interpreter().chunks.iter().filter(|chunk| api.peek(&CHUNKS, "", &chunk.name).is_none()) {
-        api.put(&CHUNKS, chunk.to_object()).unwrap();
+    for chunk in
+        interpreter().chunks.iter().filter(|chunk| api.peek(&PLUGIN_CHUNKS, "", &chunk.name).is_none())
+    {
+        api.put(&PLUGIN_CHUNKS, chunk.to_object()).unwrap();
     }
 }
 
 async fn delete_chunk(api: &MemoryApi, name: &str) {
-    api.delete(ResourceRef::new(&CHUNKS, "", name), &DeleteOptions::default()).await.unwrap();
+    api.delete(ResourceRef::new(&PLUGIN_CHUNKS, "", name), &DeleteOptions::default()).await.unwrap();
 }
 
 impl Cluster {
@@ -204,7 +206,7 @@ async fn a_signature_covers_the_files_the_manifest_and_the_interpreter() {
 
     let other = pack(&code("(nop)")).unwrap();
     for chunk in &other.chunks {
-        cluster.api.put(&CHUNKS, chunk.to_object()).unwrap();
+        cluster.api.put(&PLUGIN_CHUNKS, chunk.to_object()).unwrap();
     }
     let mut signed = cluster.program("one");
     signed["signature"] = json!(signature::sign(&key, Digest::of(&module("one"))));

@@ -2,6 +2,7 @@
 
 use super::rollouts::inline;
 use super::*;
+use orlop_types::resources::EVENTS;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_revision_reports_the_stage_that_it_reached() {
@@ -47,7 +48,7 @@ async fn a_configuration_change_is_reported() {
     cluster.apply("mine", json!({ "source": inline(&wasm), "failurePolicy": "Ignore" }));
     cluster.active_revision("mine", 2).await;
     let told = |number: u64| {
-        let events = cluster.api.peek_all(&orlop_apimachinery::Gvr::new("", "v1", "events"));
+        let events = cluster.api.peek_all(&EVENTS);
         let words = format!("revision {number} ");
         events.iter().any(|e| e.to_value()["message"].as_str().is_some_and(|m| m.contains(&words)))
     };
@@ -103,7 +104,7 @@ async fn a_master_without_the_lease_follows_and_reports_only_itself() {
     for lease in ["kube-scheduler", "kube-controller-manager"] {
         let spec = json!({ "holderIdentity": "local", "leaseDurationSeconds": 3600, "renewTime": "now" });
         let lease = json!({ "metadata": { "name": lease, "namespace": "kube-system" }, "spec": spec });
-        api.put(&orlop_client::lease::LEASES, lease).unwrap();
+        api.put(&orlop_types::resources::LEASES, lease).unwrap();
     }
     let strays = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     api.intercept({

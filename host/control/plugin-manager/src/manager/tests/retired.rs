@@ -3,11 +3,10 @@
 use super::rollouts::inline;
 use super::unloaded::rule;
 use super::*;
-use orlop_apimachinery::Gvr;
 use orlop_plugin::{Digest, Retired};
 use orlop_plugin_fixtures::{controller, retired};
 use orlop_plugin_set::object::pack;
-use orlop_types::resources::PLUGIN_REVISIONS;
+use orlop_types::resources::{CONFIG_MAPS, PLUGIN_REVISIONS};
 
 /// Returns a retired module that otherwise has the manifest of `current`.
 fn retire(current: &[u8]) -> Vec<u8> {
@@ -25,7 +24,7 @@ fn retire(current: &[u8]) -> Vec<u8> {
 /// Returns an API in which the active revision of the plugin `name` is the retired form of `current`.
 async fn stored(name: &str, current: &[u8], mut spec: Value, builtins: Builtins) -> Arc<MemoryApi> {
     let api = used_api();
-    api.serve(vec![MemoryApi::describe(&Gvr::new("", "v1", "configmaps"), "ConfigMap", true)]);
+    api.serve(vec![MemoryApi::describe(&CONFIG_MAPS, "ConfigMap", true)]);
     let old = Cluster::restart(&api, builtins).await;
     let number = 1 + builtins.len() as u64;
     if number > 1 {

@@ -2,7 +2,7 @@
 
 use super::*;
 use orlop_plugin_set::comparison::{Candidate, Example, Mode};
-use orlop_types::resources::PLUGIN_REVISIONS;
+use orlop_types::resources::{CONFIG_MAPS, PLUGIN_REVISIONS};
 use std::time::Duration;
 
 pub(super) fn inline(wasm: &[u8]) -> Value {
@@ -249,11 +249,7 @@ async fn a_signature_is_required_if_the_policy_says_so() {
 async fn a_canary_that_writes_needs_the_grants_of_the_active_revision() {
     use orlop_plugin_fixtures::controller::{ONE, clerk};
     let api = used_api();
-    api.serve(vec![MemoryApi::describe(
-        &orlop_apimachinery::Gvr::new("", "v1", "configmaps"),
-        "ConfigMap",
-        true,
-    )]);
+    api.serve(vec![MemoryApi::describe(&CONFIG_MAPS, "ConfigMap", true)]);
     let cluster = Cluster::start(api).await;
     let spec = |first: &str, verbs: &[&str], rollout: Value| {
         let grants = json!([{ "apiGroups": [""], "resources": ["configmaps"], "verbs": verbs }]);

@@ -5,8 +5,7 @@ use super::*;
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_plugin_fixtures::{controller, scheduler};
 use orlop_plugin_set::comparison::{Example, Mode};
-
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
+use orlop_types::resources::CONFIG_MAPS;
 
 /// Allows everything, but answers only while nobody holds its lock.
 #[derive(Default)]

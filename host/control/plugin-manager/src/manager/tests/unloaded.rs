@@ -6,9 +6,9 @@ use super::*;
 use crate::chunk_collector::tests::upload;
 use orlop_plugin_fixtures::planner::{IDLE, scripted};
 use orlop_plugin_fixtures::scheduler as fixture;
-use orlop_plugin_set::chunks::CHUNKS;
 use orlop_scheduler::framework::PluginFactory;
 use orlop_scheduler_adapter::ActiveSchedulerPlugins;
+use orlop_types::resources::PLUGIN_CHUNKS;
 
 const NOT_LOADED: &str =
     "master local has not loaded the active revision 1 of the plugin mine; see `orlop plugin status mine`";
@@ -38,7 +38,7 @@ impl Cluster {
     }
 
     async fn delete_chunk(&self, name: &str) {
-        let at = ResourceRef::new(&CHUNKS, "", name);
+        let at = ResourceRef::new(&PLUGIN_CHUNKS, "", name);
         self.api.delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
     }
 }

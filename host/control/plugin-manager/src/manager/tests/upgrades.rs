@@ -2,6 +2,7 @@
 
 use super::*;
 use orlop_plugin_fixtures::controller;
+use orlop_types::resources::CONFIG_MAPS;
 
 #[tokio::test]
 async fn a_built_in_plugin_has_its_active_settings_before_the_first_request() {
@@ -73,11 +74,7 @@ async fn defaults_do_not_replace_a_config_that_a_built_in_plugin_rejects() {
     };
 
     let api = used_api();
-    api.serve(vec![MemoryApi::describe(
-        &orlop_apimachinery::Gvr::new("", "v1", "configmaps"),
-        "ConfigMap",
-        true,
-    )]);
+    api.serve(vec![MemoryApi::describe(&CONFIG_MAPS, "ConfigMap", true)]);
     let old = start(api.clone(), json!({ "type": "object" })).await;
     for name in ["clerk", "good"] {
         old.active_revision(name, 1).await;

@@ -7,11 +7,11 @@ use orlop_client::{ApiError, DeleteOptions, ResourceRef};
 use orlop_native_plugins::Builtin;
 use orlop_scheduler::framework::{PluginError, PluginFactory, SchedulerPlugin};
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-static CRDS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 static BOOKINGS: Gvr = Gvr::new("example.org", "v1", "bookings");
 const CRD: &str = "bookings.example.org";
 
@@ -60,7 +60,7 @@ fn define(api: &MemoryApi) {
         "spec": {"versions": [{"name": "v1", "served": true}]},
         "status": {"conditions": [{"type": "Established", "status": "True"}]},
     });
-    api.put(&CRDS, crd).unwrap();
+    api.put(&CUSTOM_RESOURCE_DEFINITIONS, crd).unwrap();
 }
 
 /// Starts a scheduler whose only node is fully booked.
@@ -103,7 +103,10 @@ async fn no_pod_is_placed_between_a_definition_and_its_first_list() {
         assert_eq!(node_of(&api, name), None);
 
         calls = refuse(&api, Reason::NotFound);
-        api.client().delete(ResourceRef::new(&CRDS, "", CRD), &DeleteOptions::default()).await.unwrap();
+        api.client()
+            .delete(ResourceRef::new(&CUSTOM_RESOURCE_DEFINITIONS, "", CRD), &DeleteOptions::default())
+            .await
+            .unwrap();
         eventually("the pod is bound", || node_of(&api, name).is_some()).await.unwrap();
     }
     live.stop().await;
