@@ -141,7 +141,7 @@ impl SchedulerTest {
         input: &SchedulerInput,
     ) -> Result<Self, InputError> {
         let Profiles { profiles, descriptor, calls } = profiles;
-        let first_profile = profiles.first().map_or(DEFAULT_PROFILE, Profile::name).to_owned();
+        let first_profile = profiles.first().map_or(DEFAULT_PROFILE, |profile| &profile.name).to_owned();
         let now = Instant::now();
 
         let mut engine = Engine::new(profiles, Backoff::default(), 0);
