@@ -11,6 +11,7 @@ use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::admission::AdmissionRequest;
 use orlop_client::informer::Subscription;
 use orlop_client::{ApiClient, ApiError, Cache, Caches, Confinement, DynamicApi, ListOptions, SharedCache};
+use orlop_controller_manager::read_view::json_array;
 use orlop_plugin::PluginError;
 use orlop_plugin::manifest::admission::{ContextObject, Phase};
 use parking_lot::Mutex;
@@ -448,20 +449,11 @@ pub(super) fn resolve(context: &ContextObject, request: &AdmissionRequest) -> Op
 
 /// Serializes the items as an array, or returns `None` if that exceeds `limit` bytes.
 fn array(items: &[Arc<Object>], limit: usize) -> Option<Bytes> {
-    let size = items.iter().fold(1, |size: usize, item| size.saturating_add(item.size() + 1));
-    if size > limit {
+    // Compressed objects are not unpacked for a list that cannot fit.
+    if items.iter().map(|item| item.size()).sum::<usize>() > limit {
         return None;
     }
-    let mut out = Vec::with_capacity(size + 1);
-    out.push(b'[');
-    for (i, item) in items.iter().enumerate() {
-        if i > 0 {
-            out.push(b',');
-        }
-        out.extend_from_slice(&item.bytes());
-    }
-    out.push(b']');
-    Some(out.into())
+    json_array(items.iter().map(|item| item.bytes()), limit)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use futures::{FutureExt, StreamExt};
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::Confinement;
 use orlop_client::admission::AdmissionRequest;
+use orlop_controller_manager::read_view::MAX_ANSWER_BYTES;
 use orlop_plugin::{PluginError, PluginOptions};
 use orlop_queries::{DeclaredQueries, List, Origin, Outbound, Outcome, Query};
 use serde_json::json;
@@ -20,7 +21,6 @@ use tokio::sync::Notify;
 const CONCURRENCY: usize = 8;
 /// The answers of a decision may take this fraction of the plugin's memory.
 const MEMORY_DIVISOR: usize = 8;
-const MAX_BYTES: usize = 32 << 20;
 /// A query that times out sooner than this shows no outage: its request has used up the time with other queries.
 const MIN_OUTAGE: Duration = Duration::from_millis(500);
 
@@ -62,7 +62,7 @@ impl Resolver {
             tables: declared.reads.iter().map(|read| tables.for_read(read)).collect(),
             outbound,
             confinement: tables.confinement.clone(),
-            max_bytes: (options.limits.memory_bytes / MEMORY_DIVISOR).min(MAX_BYTES),
+            max_bytes: (options.limits.memory_bytes / MEMORY_DIVISOR).min(MAX_ANSWER_BYTES),
             capacity: shares::capacity(options),
             learned: Notify::new(),
         }

@@ -1,6 +1,8 @@
 //! The objects of one resource, as one plugin may see them: with its indexes, its fields and its shares of lists.
 //!
-//! A confined informer fills a table, so it never holds an object from outside the plugin's namespaces.
+//! A confined informer fills a table, so it never holds an object from outside the plugin's namespaces. Tables do
+//! not share informers: a refresh waits for the informer's handlers, so one plugin's `fields` and `indexes` would delay
+//! the decisions of others.
 
 mod claims;
 mod contents;

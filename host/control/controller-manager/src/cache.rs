@@ -12,7 +12,8 @@ use crate::paths;
 use crate::read_view::index_values;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
-use orlop_client::informer::{self, Key as ObjectKey};
+pub(crate) use orlop_client::informer::key_of as object_key;
+use orlop_client::informer::{self, Index, Key as ObjectKey};
 use orlop_client::{
     ApiClient, ApiResource, Coverage, Delta, Discovery, DynamicApi, ListOptions, Served, SharedCache,
 };
@@ -83,8 +84,6 @@ impl IndexKind {
     }
 }
 
-/// An object's key is shared by all indexes that it is added to at the same time.
-type Index = HashMap<String, BTreeSet<Arc<ObjectKey>>>;
 type Selectors = HashMap<ObjectKey, (u64, Arc<Selector>)>;
 type Subscriber = Arc<dyn Fn(&Delta) + Send + Sync>;
 
@@ -145,26 +144,9 @@ fn reindex(
         return;
     }
 
-    let mut before = old.map(|o| kind.values(o)).unwrap_or_default();
-    let mut after = new.map(|o| kind.values(o)).unwrap_or_default();
-    before.sort_unstable();
-    after.sort_unstable();
-    for value in before.iter().filter(|v| after.binary_search(v).is_err()) {
-        if let Some(keys) = index.get_mut(value.as_ref()) {
-            keys.remove(key);
-            if keys.is_empty() {
-                index.remove(value.as_ref());
-            }
-        }
-    }
-    // Skip unchanged values. Most updates change no index.
-    for value in after.into_iter().filter(|v| before.binary_search(v).is_err()) {
-        index.entry(value.into_owned()).or_default().insert(key.clone());
-    }
-}
-
-pub(crate) fn object_key(object: &Object) -> ObjectKey {
-    (object.namespace().into(), object.name().into())
+    let before = old.map(|old| kind.values(old)).unwrap_or_default();
+    let after = new.map(|new| kind.values(new)).unwrap_or_default();
+    index.update(key, before, after);
 }
 
 /// The shared cache of one resource.
@@ -194,7 +176,7 @@ impl Shared {
         if indexes.iter().any(|(k, _)| k == kind) {
             return;
         }
-        let mut index = Index::new();
+        let mut index = Index::default();
         for object in self.cache.list() {
             reindex(kind, &mut index, &Arc::new(object_key(&object)), None, Some(&object));
         }

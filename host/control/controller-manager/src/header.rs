@@ -48,6 +48,7 @@ pub(crate) struct Metadata<'v> {
 pub(crate) struct Reference<'v> {
     pub(crate) api_version: Text<'v>,
     pub(crate) kind: Text<'v>,
+    pub(crate) namespace: Text<'v>,
     pub(crate) name: Text<'v>,
     pub(crate) uid: Text<'v>,
     pub(crate) block_owner_deletion: Field<bool>,
@@ -125,7 +126,7 @@ impl<'v> Reference<'v> {
 }
 
 /// Reads a struct of [`Field`]s. Anything but an object has no fields, although serde would take them from a list.
-fn fields_of<'v, T: Default + Deserialize<'v>>(value: &'v Value) -> T {
+pub(crate) fn fields_of<'v, T: Default + Deserialize<'v>>(value: &'v Value) -> T {
     match Field::deserialize(value) {
         Ok(Field::Valid(fields)) if value.is_object() => fields,
         _ => T::default(),

@@ -1,11 +1,15 @@
-//! Applies the `fields` and `indexes` of a declared read to objects, for plugins of other kinds.
+//! Applies the `fields`, the `indexes` and the size limit of a declared read to objects, for plugins of other kinds.
 
-use crate::inputs::passed_paths;
+use crate::inputs::{join, passed_paths};
 use crate::names;
 use crate::paths::Paths;
+use bytes::Bytes;
 use orlop_apimachinery::Object;
 use orlop_queries::Read;
 use std::collections::BTreeSet;
+
+/// The maximum size of all answers in one decision, however much memory the plugin has.
+pub const MAX_ANSWER_BYTES: usize = 32 << 20;
 
 const LABELS: &str = "metadata.labels.";
 const ANNOTATIONS: &str = "metadata.annotations.";
@@ -25,6 +29,16 @@ impl ReadFields {
     pub fn pick(&self, object: &Object) -> Vec<u8> {
         self.0.pick(object)
     }
+}
+
+/// Returns the JSON array of the items, or `None` if it would exceed `limit` bytes.
+pub fn json_array(items: impl Iterator<Item = Bytes>, limit: usize) -> Option<Bytes> {
+    let mut array = vec![b'['];
+    join(&mut array, items, limit.saturating_sub(1))?;
+    array.push(b']');
+
+    // The result may be cached, so it keeps no spare capacity.
+    Some(array.into_boxed_slice().into())
 }
 
 /// Whether an index is that of a label or an annotation, whose key may contain dots.

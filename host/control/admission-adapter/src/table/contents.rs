@@ -7,7 +7,7 @@ use crate::shares;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object, Selector, raw};
 use orlop_client::{ApiResource, Confinement};
-use orlop_controller_manager::read_view::{ReadFields, index_values};
+use orlop_controller_manager::read_view::{ReadFields, index_values, json_array};
 use orlop_queries::{IndexKey, List, Read};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -205,19 +205,9 @@ impl Contents {
         max_items: usize,
         max_bytes: usize,
     ) -> Result<Bytes, ReadError> {
-        let mut array = vec![b'['];
-        for (_, entry) in self.select(filter).filter(|(key, _)| Some(*key) != hidden).take(max_items) {
-            if array.len() > 1 {
-                array.push(b',');
-            }
-            array.extend_from_slice(&entry.json());
-            if array.len() >= max_bytes {
-                return Err(ReadError::TooLarge { resource: self.gvr.group_resource(), limit: max_bytes });
-            }
-        }
-
-        array.push(b']');
-        Ok(array.into())
+        let entries = self.select(filter).filter(|(key, _)| Some(*key) != hidden).take(max_items);
+        json_array(entries.map(|(_, entry)| entry.json()), max_bytes)
+            .ok_or_else(|| ReadError::TooLarge { resource: self.gvr.group_resource(), limit: max_bytes })
     }
 
     /// Returns the matching objects in key order. It visits only those with the filter's namespace and index value.

@@ -3,19 +3,57 @@
 use super::adoption;
 use super::applied;
 use super::children::{Desired, refused};
+use super::lists;
 use super::writer::{Edit, ObjectId, Writer};
-use crate::plan::Failure;
-use orlop_apimachinery::json::{list, text};
+use crate::apply::failure;
+use crate::header::{Field, Reference, fields_of};
+use crate::plan::{Failure, Op};
 use orlop_apimachinery::{Gvr, Object, Reason};
-use orlop_retention::managed_fields;
+use orlop_types::meta::v1::{ObjectMeta, OwnerReference};
+use orlop_types::rbac::v1::{RoleRef, Subject};
+use orlop_types::resources::{CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS};
+use orlop_types::{Decode, kind, nullable};
+use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 pub(super) const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 
+/// A stored RoleBinding or ClusterRoleBinding. It has no times, because an unreadable one would keep access open.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Binding {
+    api_version: String,
+    kind: String,
+    metadata: SharedMetadata,
+    role_ref: Option<RoleRef>,
+    #[serde(deserialize_with = "nullable")]
+    subjects: Vec<Subject>,
+}
+
+kind!(Binding, ROLE_BINDINGS);
+
+/// The metadata of which each field manager can own a part.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct SharedMetadata {
+    labels: Option<BTreeMap<String, String>>,
+    annotations: Option<BTreeMap<String, String>>,
+    finalizers: Option<Vec<String>>,
+    owner_references: Option<Vec<OwnerReference>>,
+}
+
+/// The binding that a handler has returned, which may be invalid.
+#[derive(Default, Deserialize)]
+#[serde(default, bound = "'de: 'v")]
+struct Wanted<'v> {
+    subjects: Field<Vec<Field<Reference<'v>>>>,
+}
+
 pub(super) fn is_binding(gvr: &Gvr) -> bool {
-    gvr.group == RBAC_GROUP && (gvr.resource == "rolebindings" || gvr.resource == "clusterrolebindings")
+    gvr.group == RBAC_GROUP
+        && [&ROLE_BINDINGS, &CLUSTER_ROLE_BINDINGS].iter().any(|it| it.resource == gvr.resource)
 }
 
 /// Removes the subjects that `child` does not list from an existing binding. Returns the resulting object.
@@ -34,65 +72,80 @@ pub(super) async fn revoke(
         if !applied::is_same(latest, seen) {
             return Err(changed());
         }
-        Ok(without_former_subjects(id, body, &latest.to_value(), &manager).map(Edit::Apply))
+        Ok(without_former_subjects(id, body, latest, &manager)?.map(Edit::Apply))
     };
     writer.edit(&id.gvr, seen.clone(), edit).await?.ok_or_else(changed)
 }
 
 /// Returns the last applied binding with fewer subjects, or `None` if all stay. A patch would pass `subjects` to another
 /// field manager, so that no later apply could remove the list.
-fn without_former_subjects(id: &ObjectId, desired: &Value, live: &Value, manager: &str) -> Option<Value> {
-    let owned = managed_fields(live, manager);
-    if desired["subjects"].is_null() && owned["f:subjects"].is_null() {
-        return None;
+fn without_former_subjects(
+    id: &ObjectId,
+    desired: &Value,
+    live: &Object,
+    manager: &str,
+) -> Result<Option<Value>, Failure> {
+    let owned = lists::fields_of_manager(&lists::managed_entries(live)?, manager);
+    let Wanted { subjects: wanted } = fields_of(desired);
+    if matches!(wanted, Field::Absent) && owned["f:subjects"].is_null() {
+        return Ok(None);
     }
 
-    let wanted: HashSet<_> =
-        list(&desired["subjects"]).iter().map(|it| identity(it, &id.namespace)).collect();
-    let mut subjects = list(&live["subjects"]).to_vec();
-    subjects.retain(|subject| wanted.contains(&identity(subject, &id.namespace)));
-    if subjects.len() == list(&live["subjects"]).len() {
-        return None;
-    }
+    let wanted: HashSet<_> = (wanted.valid().into_iter().flatten().filter_map(Field::valid))
+        .map(|it| identity([it.kind.text(), it.namespace.text(), it.name.text()], &id.namespace))
+        .collect();
+    let is_wanted = |Subject { kind, namespace, name, .. }: &Subject| {
+        wanted.contains(&identity([kind, namespace.as_deref().unwrap_or_default(), name], &id.namespace))
+    };
 
-    let mut metadata = owned_metadata(&live["metadata"], &owned["f:metadata"]);
-    metadata["name"] = id.name.as_str().into();
-    if !id.namespace.is_empty() {
-        metadata["namespace"] = id.namespace.as_str().into();
+    let mut live = Binding::decode(live).map_err(|error| failure(Op::Patch, "children", &error.into()))?;
+    if live.subjects.iter().all(is_wanted) {
+        return Ok(None);
     }
-    Some(json!({
-        "apiVersion": live["apiVersion"], "kind": live["kind"], "metadata": metadata,
-        "roleRef": live["roleRef"], "subjects": subjects,
-    }))
+    live.subjects.retain(is_wanted);
+
+    let metadata = ObjectMeta {
+        name: Some(id.name.clone()),
+        namespace: Some(id.namespace.clone()).filter(|namespace| !namespace.is_empty()),
+        ..live.metadata.owned(&owned["f:metadata"])
+    };
+    Ok(Some(json!({
+        "apiVersion": live.api_version, "kind": live.kind, "metadata": metadata,
+        "roleRef": live.role_ref, "subjects": live.subjects,
+    })))
 }
 
 /// Only a ServiceAccount has a namespace, which defaults to the binding's.
-fn identity<'v>(subject: &'v Value, default_namespace: &'v str) -> [&'v str; 3] {
-    let kind = text(&subject["kind"]);
-    let namespace = match (kind, text(&subject["namespace"])) {
+fn identity<'v>([kind, namespace, name]: [&'v str; 3], default_namespace: &'v str) -> [&'v str; 3] {
+    let namespace = match (kind, namespace) {
         ("ServiceAccount", "") => default_namespace,
         ("ServiceAccount", namespace) => namespace,
         _ => "",
     };
-    [kind, namespace, text(&subject["name"])]
+    [kind, namespace, name]
 }
 
-/// Returns the part of `metadata` that its node of `fieldsV1` lists.
-fn owned_metadata(metadata: &Value, owned: &Value) -> Value {
-    let mut result = json!({});
-    for field in ["labels", "annotations", "finalizers", "ownerReferences"] {
-        let Some(members) = owned[format!("f:{field}")].as_object() else { continue };
-
-        let mut value = metadata[field].clone();
-        match &mut value {
-            Value::Object(map) => map.retain(|key, _| members.contains_key(&format!("f:{key}"))),
-            Value::Array(items) => items.retain(|item| match item.get("uid") {
-                Some(uid) => members.contains_key(&format!("k:{}", json!({ "uid": uid }))),
-                None => members.contains_key(&format!("v:{item}")),
+impl SharedMetadata {
+    /// Returns the part that its node of `fieldsV1` lists.
+    fn owned(self, node: &Value) -> ObjectMeta {
+        ObjectMeta {
+            labels: listed(self.labels, &node["f:labels"], |(key, _)| format!("f:{key}")),
+            annotations: listed(self.annotations, &node["f:annotations"], |(key, _)| format!("f:{key}")),
+            finalizers: listed(self.finalizers, &node["f:finalizers"], |name| format!("v:{}", json!(name))),
+            owner_references: listed(self.owner_references, &node["f:ownerReferences"], |owner| {
+                format!("k:{}", json!({ "uid": owner.uid }))
             }),
-            _ => continue,
+            ..ObjectMeta::default()
         }
-        result[field] = value;
     }
-    result
+}
+
+/// Returns the members of a map or a list whose `key` is in its node of `fieldsV1`.
+fn listed<C: IntoIterator<Item = T> + FromIterator<T>, T>(
+    all: Option<C>,
+    node: &Value,
+    key: impl Fn(&T) -> String,
+) -> Option<C> {
+    let keys = node.as_object()?;
+    Some(all?.into_iter().filter(|member| keys.contains_key(&key(member))).collect())
 }

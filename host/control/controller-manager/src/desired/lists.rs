@@ -61,6 +61,12 @@ pub(super) fn managed_entries(object: &Object) -> Result<Vec<ManagedEntry>, Unre
     read(object, "metadata.managedFields")
 }
 
+/// Returns the `fieldsV1` that a manager has in the object itself, or `null`.
+pub(super) fn fields_of_manager(entries: &[ManagedEntry], manager: &str) -> Value {
+    let own = entries.iter().find(|entry| entry.manager == manager && entry.subresource.is_empty());
+    own.map_or(Value::Null, |entry| entry.fields.clone())
+}
+
 /// Returns the owner references that `keep` selects. Unlike those in `Object::meta`, they tell absent from `false`.
 pub(super) fn owner_references(
     object: &Object,

@@ -8,15 +8,13 @@ use crate::desired::Subject;
 use crate::framework::ControllerPlugin;
 use crate::inputs::{Item, PendingKey, join};
 use crate::keys::Key;
+use crate::read_view::MAX_ANSWER_BYTES;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_queries::{Https, Outcome, Query};
 use serde_json::json;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-
-/// The maximum size of the answers of a decision.
-const MAX_ANSWER_BYTES: usize = 32 << 20;
 
 /// What a decision starts with.
 pub(super) struct Input {

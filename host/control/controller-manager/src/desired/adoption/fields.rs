@@ -2,14 +2,12 @@
 //!
 //! A forced apply takes only the fields whose values it changes. It shares the others, and could never remove them.
 
-use crate::desired::lists::ManagedEntry;
+use crate::desired::lists::{ManagedEntry, fields_of_manager};
 use serde_json::Value;
 
 /// Returns `managedFields` in which `manager` shares no field.
 pub(super) fn take(mut entries: Vec<ManagedEntry>, manager: &str) -> Vec<ManagedEntry> {
-    let own = entries.iter().find(|entry| entry.manager == manager && entry.subresource.is_empty());
-    let own = own.map_or(Value::Null, |entry| entry.fields.clone());
-
+    let own = fields_of_manager(&entries, manager);
     entries.retain_mut(|entry| {
         let is_former = entry.manager != manager && entry.subresource.is_empty();
         !is_former || subtract(&mut entry.fields, &own)

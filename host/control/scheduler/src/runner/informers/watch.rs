@@ -84,9 +84,7 @@ impl PluginWatch {
         let (release, mut released) = watch::channel(false);
         let holding = async {
             tokio::select! {
-                () = cache.not_served() => {
-                    self.settled.send_replace(true);
-                }
+                () = cache.not_served() => {}
                 () = cache.forbidden() => {}
                 _ = released.wait_for(|is_released| *is_released) => {}
                 () = sleep(SYNC_TIMEOUT) => {
@@ -96,7 +94,13 @@ impl PluginWatch {
             drop(hold);
         };
 
-        tokio::join!(run, holding, async {
+        // This may be known only after the hold has timed out.
+        let missing = async {
+            cache.not_served().await;
+            self.settled.send_replace(true);
+        };
+
+        tokio::join!(run, holding, missing, async {
             cache.synced().await;
             self.inbox.permitted(&self.key, true);
             self.settled.send_replace(true);
