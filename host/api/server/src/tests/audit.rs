@@ -1,10 +1,10 @@
 //! The content of the audit log.
 
+use orlop_types::resources;
 use super::*;
 use crate::{AuditConfig, AuditLogLimits};
-use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::{UserInfo};
 use orlop_client::ResourceRef;
-use orlop_types::resources::CONFIG_MAPS;
 use std::path::Path;
 
 const POLICY: &str = "
@@ -98,7 +98,7 @@ fn streams_are_logged_at_start_and_end() {
         drop(watch);
         assert_eq!(events(directory, "watch", "ResponseComplete").await.len(), 2);
         // In-process components are audited too.
-        let maps = CONFIG_MAPS.clone();
+        let maps = resources::CONFIG_MAPS.clone();
         let client = f.server.loopback(UserInfo::master("system:part"));
         client.get(ResourceRef::new(&maps, "default", "none")).await.unwrap_err();
         let own = async {

@@ -1,12 +1,12 @@
 //! A creation is retried if its generated name or its allocated address is taken.
 
+use orlop_types::resources;
 use super::holding_store::Holding;
 use super::*;
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
 use orlop_client::{ResourceRef, WriteOptions};
 use orlop_store::Op;
-use orlop_types::resources::SERVICES;
 use tokio::sync::{Notify, mpsc};
 
 /// Reports the name of each object that has `generateName`, and holds its request until it is told to continue.
@@ -82,7 +82,7 @@ fn a_service_whose_address_another_master_takes_is_stored_whole_with_another() {
         let f = start().await;
         let (sender, mut transactions) = mpsc::unbounded_channel();
         let server = f.second_with(Arc::new(Holding(f.store.clone(), sender, ADDRESSES))).await;
-        let (client, gvr) = (server.loopback(UserInfo::master("admin")), SERVICES.clone());
+        let (client, gvr) = (server.loopback(UserInfo::master("admin")), resources::SERVICES.clone());
         let service = |name: &str, address: &str| {
             json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "labels": {"app": name}},
                 "spec": {"clusterIP": address, "ports": [{"port": 80}]}})

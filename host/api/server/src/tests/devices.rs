@@ -1,11 +1,11 @@
 //! ResourceClaims: exclusive allocation, the permissions for their status, and quotas.
 
+use orlop_types::resources;
 use super::quota::{limit, settle, used};
 use super::*;
 use futures::future::join_all;
-use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::{UserInfo};
 use orlop_client::{PatchType, ResourceRef, WriteOptions};
-use orlop_types::resources::RESOURCE_CLAIMS;
 
 const CLAIMS: &str = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims";
 const MERGE: &str = "merge-patch+json";
@@ -23,7 +23,7 @@ fn allocation(mut result: Value) -> Value {
 }
 
 async fn write(server: &ApiServer, user: &UserInfo, name: &str, status: Value) -> Result<(), String> {
-    let (client, gvr) = (server.loopback(user.clone()), RESOURCE_CLAIMS.clone());
+    let (client, gvr) = (server.loopback(user.clone()), resources::RESOURCE_CLAIMS.clone());
     let at = ResourceRef { subresource: "status", ..ResourceRef::new(&gvr, "default", name) };
     let body = json!({"status": status}).to_string().into();
     client

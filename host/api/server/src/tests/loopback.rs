@@ -1,5 +1,6 @@
 //! The in-process API has the same objects, pipeline and errors as HTTPS.
 
+use orlop_types::resources;
 use super::*;
 use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
@@ -7,7 +8,7 @@ use orlop_client::admission::{Admission, AdmissionRequest, Operation, Verdict};
 use orlop_client::{
     DeleteOptions, Informer, ListOptions, PatchType, ResourceRef, WatchEvent, WatchOptions, WriteOptions,
 };
-use orlop_types::resources::{CONFIG_MAPS, PODS};
+
 
 fn body(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
@@ -18,19 +19,19 @@ fn readers_in_process_share_the_caches_objects() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(UserInfo::master("test"));
-        let at = ResourceRef::new(&CONFIG_MAPS, "default", "a");
+        let at = ResourceRef::new(&resources::CONFIG_MAPS, "default", "a");
         let options = WriteOptions { field_manager: "me".into(), ..WriteOptions::default() };
         client.create(at, body(&config_map("a", json!({}), "1")), &options).await.unwrap();
         let one = client.get(at).await.unwrap();
         let here = ListOptions { namespace: "default".into(), ..ListOptions::default() };
-        let list = client.list(&CONFIG_MAPS, &here).await.unwrap();
+        let list = client.list(&resources::CONFIG_MAPS, &here).await.unwrap();
         assert!(Arc::ptr_eq(&one, &list.items[0]));
         let watch = WatchOptions {
             namespace: "default".into(),
             send_initial_events: true,
             ..WatchOptions::default()
         };
-        let refused = client.watch(&CONFIG_MAPS, &watch).await;
+        let refused = client.watch(&resources::CONFIG_MAPS, &watch).await;
         let mut events = refused.unwrap();
         let Some(Ok(WatchEvent::Added(first))) = events.next().await else { panic!("no initial object") };
         assert!(Arc::ptr_eq(&one, &first));
@@ -70,12 +71,12 @@ fn identities_are_authorized_in_process_too() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(UserInfo::new("jane", Vec::<String>::new()));
-        let refused = client.list(&PODS, &ListOptions::default()).await.unwrap_err();
+        let refused = client.list(&resources::PODS, &ListOptions::default()).await.unwrap_err();
         assert!(refused.is(Reason::Forbidden));
         assert!(refused.to_string().contains("User \"jane\" cannot list resource \"pods\""), "{refused}");
         let controller =
             f.server.loopback(UserInfo::service_account("kube-system", "replicaset-controller", ""));
-        controller.list(&PODS, &ListOptions::default()).await.unwrap();
+        controller.list(&resources::PODS, &ListOptions::default()).await.unwrap();
     });
 }
 

@@ -1,7 +1,7 @@
 //! What a node's credentials can read and claim.
 
+use orlop_types::resources;
 use super::*;
-use orlop_types::resources::{NODES, PODS};
 
 const NODES: &str = "/api/v1/nodes";
 const AGENT: [(&str, &str); 1] = [("user-agent", "orlop-agent/0.5.0")];
@@ -92,7 +92,7 @@ fn a_node_that_changes_a_deleted_pod_gets_not_found() {
         f.call(Caller::Node, "GET", &format!("{PODS}/deleted"), &[], "").await.refused(403);
 
         let local = f.server.loopback(orlop_apimachinery::UserInfo::new("system:node:n1", ["system:nodes"]));
-        let gvr = PODS.clone();
+        let gvr = resources::PODS.clone();
         let at = orlop_client::ResourceRef::new(&gvr, "default", "deleted");
         assert!(local.delete(at, &orlop_client::DeleteOptions::default()).await.unwrap_err().is_not_found());
     });
@@ -137,7 +137,7 @@ fn an_agent_gets_the_network_fields_of_all_pods_and_nodes() {
 
         // The node of a master is a client in the same process.
         let local = f.server.loopback(orlop_apimachinery::UserInfo::new("system:node:n1", ["system:nodes"]));
-        let gvr = NODES.clone();
+        let gvr = resources::NODES.clone();
         let list = local.list(&gvr, &orlop_client::ListOptions::default()).await.unwrap();
         assert_eq!(list.items[1].to_value(), nodes["items"][1]);
     });
@@ -217,7 +217,7 @@ fn a_node_cannot_claim_the_pod_addresses_of_another() {
         let spec = json!({"podCIDR": "10.244.1.0/24", "podCIDRs": ["10.244.1.0/24", "fd00:1::/64"]});
         f.post(NODES, &json!({"metadata": {"name": "n2"}, "spec": spec})).await.ok();
         let node = f.server.loopback(orlop_apimachinery::UserInfo::new("system:node:n1", ["system:nodes"]));
-        let (gvr, options) = (NODES.clone(), WriteOptions::default());
+        let (gvr, options) = (resources::NODES.clone(), WriteOptions::default());
         let body = |cidrs: &[&str]| {
             let spec = json!({"podCIDR": cidrs.first(), "podCIDRs": cidrs});
             Bytes::from(json!({"metadata": {"name": "n1"}, "spec": spec}).to_string())

@@ -1,9 +1,9 @@
 //! Quotas with concurrent writers on several masters.
 
+use orlop_types::resources;
 use super::*;
 use futures::future::join_all;
 use orlop_client::{ApiClient, ResourceRef, WriteOptions};
-use orlop_types::resources::PODS;
 
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 
@@ -115,7 +115,7 @@ fn no_number_of_masters_and_writers_exceeds_a_quota() {
         f.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "20"}}})).await.ok();
         let admin = orlop_apimachinery::UserInfo::master("admin");
         let masters = [f.server.loopback(admin.clone()), other.loopback(admin)];
-        let gvr = PODS.clone();
+        let gvr = resources::PODS.clone();
         let mut unnamed = small("");
         unnamed["metadata"] = json!({"generateName": "web-"});
         let body = Bytes::from(unnamed.to_string());

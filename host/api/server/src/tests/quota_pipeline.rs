@@ -1,12 +1,12 @@
 //! Concurrent writes to a namespace with a quota, on a store that holds back their transactions.
 
+use orlop_types::resources;
 use super::holding_store::{Held, Holding};
 use super::quota::{limit, used};
 use super::*;
 use futures::future::join_all;
-use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::{UserInfo};
 use orlop_client::{ResourceRef, WriteOptions};
-use orlop_types::resources::PODS;
 use tokio::sync::mpsc;
 
 /// The quota's number of pods.
@@ -19,7 +19,7 @@ async fn create(names: &str, interfere: impl AsyncFnOnce(&Fixture, &mut Vec<Held
     limit(&f, "q", json!({"hard": {"pods": LIMIT.to_string()}})).await;
     let (sender, mut transactions) = mpsc::unbounded_channel();
     let server = f.second_with(Arc::new(Holding(f.store.clone(), sender, "/registry/resourcequotas/"))).await;
-    let (client, gvr) = (server.loopback(UserInfo::master("admin")), PODS.clone());
+    let (client, gvr) = (server.loopback(UserInfo::master("admin")), resources::PODS.clone());
     let writes = join_all(names.chars().map(async |name| {
         let body = pod(&name.to_string()).to_string().into();
         client.create(ResourceRef::new(&gvr, "default", ""), body, &WriteOptions::default()).await

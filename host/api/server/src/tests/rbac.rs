@@ -1,8 +1,8 @@
 //! RBAC: access through roles and bindings, and escalation prevention.
 
+use orlop_types::resources;
 use super::*;
 use orlop_apimachinery::UserInfo;
-use orlop_types::resources::{CLUSTER_ROLES, NAMESPACES, PODS};
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
@@ -135,7 +135,7 @@ fn plugins_have_only_the_granted_permissions() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(UserInfo::plugin("mine"));
-        let pods = PODS.clone();
+        let pods = resources::PODS.clone();
         let everything = orlop_client::ListOptions::default();
         let list = || client.list(&pods, &everything);
         let refused = list().await.unwrap_err().to_string();
@@ -398,15 +398,15 @@ fn an_update_that_creates_needs_the_create_permission() {
 
 #[test]
 fn a_role_binding_does_not_cover_cluster_scoped_objects_in_process() {
-    use orlop_apimachinery::UserInfo;
+    use orlop_apimachinery::{UserInfo};
     use orlop_client::ResourceRef;
 
     run(async {
         let f = start().await;
         f.bind("default", "cluster-admin", "jane").await;
         let client = f.server.loopback(UserInfo { name: "jane".into(), ..UserInfo::default() });
-        let namespaces = NAMESPACES.clone();
-        let roles = CLUSTER_ROLES.clone();
+        let namespaces = resources::NAMESPACES.clone();
+        let roles = resources::CLUSTER_ROLES.clone();
 
         client.get(ResourceRef::new(&namespaces, "default", "default")).await.unwrap();
         for (gvr, name) in [(&namespaces, "kube-system"), (&roles, "view")] {

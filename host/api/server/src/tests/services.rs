@@ -1,7 +1,7 @@
 //! The IPs and ports of Services, and the objects of a new cluster.
 
+use orlop_types::resources;
 use super::*;
-use orlop_types::resources::SERVICES;
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
@@ -102,7 +102,7 @@ fn a_restarted_server_remembers_allocations() {
         let ip = &made["spec"]["clusterIP"];
         let second = f.second().await;
         let client = second.loopback(orlop_apimachinery::UserInfo::master("test"));
-        let gvr = SERVICES.clone();
+        let gvr = resources::SERVICES.clone();
         let at = orlop_client::ResourceRef::new(&gvr, "default", "");
         let body = service("b", json!({"clusterIP":ip,"ports":ports})).to_string();
         let refused = client.create(at, Bytes::from(body), &Default::default()).await.unwrap_err();

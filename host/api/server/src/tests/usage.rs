@@ -1,7 +1,7 @@
 //! The resource usage of nodes and pods, as the nodes report it.
 
+use orlop_types::resources;
 use super::*;
-use orlop_types::resources::POD_METRICS;
 
 /// The response of the mock node.
 pub(super) const SUMMARY: &str = r#"{
@@ -47,7 +47,7 @@ fn usage_is_fetched_from_the_nodes() {
         assert_eq!(others["items"], json!([]));
 
         let client = f.server.loopback(orlop_apimachinery::UserInfo::master("test"));
-        let gvr = POD_METRICS.clone();
+        let gvr = resources::POD_METRICS.clone();
         let listed = orlop_client::ApiClient::list(&*client, &gvr, &Default::default()).await.unwrap();
         assert_eq!(listed.items.len(), 1);
 

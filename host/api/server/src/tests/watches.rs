@@ -1,7 +1,7 @@
 //! Watches: ordering, starting points, bookmarks, selectors and termination.
 
+use orlop_types::resources;
 use super::*;
-use orlop_types::resources::CONFIG_MAPS;
 
 #[test]
 fn a_watch_continues_from_a_list() {
@@ -130,7 +130,7 @@ fn a_watch_ends_at_its_timeout_or_immediately_if_too_old() {
         f.store.compact(f.store.revision()).await.unwrap();
         let second = f.second().await;
         let client = second.loopback(orlop_apimachinery::UserInfo::master("test"));
-        let gvr = CONFIG_MAPS.clone();
+        let gvr = resources::CONFIG_MAPS.clone();
         let options = orlop_client::WatchOptions { resource_version: Some(1), ..Default::default() };
         let old = client.watch(&gvr, &options).await.err().expect("a watch from before the start");
         assert!(old.is(orlop_apimachinery::Reason::Expired), "{old}");
@@ -200,7 +200,7 @@ fn a_large_initial_state_is_sent_completely() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(orlop_apimachinery::UserInfo::master("test"));
-        let gvr = CONFIG_MAPS.clone();
+        let gvr = resources::CONFIG_MAPS.clone();
         for at in 0..600 {
             let body = config_map(&format!("m{at:03}"), json!({}), "1").to_string();
             let place = orlop_client::ResourceRef::new(&gvr, "default", "");
