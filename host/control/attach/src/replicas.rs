@@ -1,13 +1,14 @@
 //! The Lease with which each replica announces itself, and the cleanup after replicas that are gone.
 
 use jiff::{SignedDuration, Timestamp};
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::lease::apiserver::{ADDRESS, NODE_NAME};
 use orlop_client::lease::micro_time;
 use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, DynamicApi, ListOptions};
 use orlop_plugin::Digest;
 use orlop_plugin_api::{Plugin, labels};
 use orlop_plugin_set::object::is_unmodified_builtin;
+use orlop_types::DecodeError;
 use orlop_types::coordination::v1::Lease;
 use orlop_types::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -53,7 +54,11 @@ pub struct Replica {
 /// # Errors
 /// Fails if the Leases cannot be listed.
 pub async fn list(client: &dyn ApiClient, namespace: &str) -> Result<Vec<Replica>, ApiError> {
-    let leases = Api::<Lease>::namespaced(client, namespace).list().await?;
+    // Other programs can have Leases in the namespace.
+    let warn = |error: &DecodeError| tracing::warn!(error = %ErrorChain(error), "ignoring a Lease");
+    let leases = Api::<Lease>::namespaced(client, namespace).list_each(&ListOptions::default()).await?;
+    let leases: Vec<_> = leases.filter_map(|lease| lease.inspect_err(warn).ok()).collect();
+
     let scheduler = leases.iter().find(|lease| lease.name() == SCHEDULER_LEASE);
     let scheduler = scheduler.and_then(|lease| lease.spec().holder_identity.as_ref());
 

@@ -4,10 +4,11 @@
 //! the check and the connection.
 
 use orlop_client::{Api, ApiClient, ApiError};
-use orlop_types::core::v1::Service;
-use orlop_types::prelude::*;
+use orlop_types::kind;
+use orlop_types::resources::SERVICES;
 use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use serde::Deserialize;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
@@ -78,6 +79,21 @@ pub(crate) fn service(host: &str) -> Option<(&str, &str)> {
     }
 }
 
+/// A Service without its status, in which kube-apiserver accepts times that cannot be read.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ServiceAddress {
+    spec: ServiceSpec,
+}
+
+kind!(ServiceAddress, SERVICES);
+
+#[derive(Default, Deserialize)]
+struct ServiceSpec {
+    #[serde(rename = "clusterIP")]
+    cluster_ip: Option<String>,
+}
+
 /// Resolves the names of one endpoint.
 #[derive(Clone)]
 pub(crate) struct Resolver {
@@ -105,11 +121,11 @@ impl Resolver {
     }
 
     async fn cluster_ip(&self, namespace: &str, name: &str) -> Result<IpAddr, ResolveError> {
-        let service = Api::<Service>::namespaced(&*self.api, namespace)
+        let service = Api::<ServiceAddress>::namespaced(&*self.api, namespace)
             .get(name)
             .await
             .map_err(ResolveError::Service)?;
-        service.spec().cluster_ip.as_ref().and_then(|text| text.parse().ok()).ok_or(ResolveError::NoClusterIp)
+        service.spec.cluster_ip.and_then(|text| text.parse().ok()).ok_or(ResolveError::NoClusterIp)
     }
 
     async fn query(&self, name: String) -> io::Result<Vec<IpAddr>> {

@@ -1,28 +1,28 @@
 //! `status.finalizers`: the finalizers that a plugin's revisions may have left on objects.
 
 use crate::PluginStatus;
-use orlop_types::nullable;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Stands for all namespaces, and for the objects outside them.
 const ALL: &str = "*";
 
-/// Where a controller can write.
+/// Where a controller can write. The default contains nothing, but unlike an empty list it means "not recorded".
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Namespaces(BTreeSet<String>);
+pub struct Namespaces(Option<BTreeSet<String>>);
 
 impl Namespaces {
     /// Converts the confinement of a revision.
     #[must_use]
     pub fn new(confined: Option<BTreeSet<String>>) -> Self {
-        Self(confined.unwrap_or_else(|| BTreeSet::from([ALL.to_owned()])))
+        Self(confined.or_else(|| Some(BTreeSet::from([ALL.to_owned()]))))
     }
 
     /// Returns `None` for all namespaces.
     #[must_use]
     pub fn names(&self) -> Option<&BTreeSet<String>> {
-        Some(&self.0).filter(|names| !names.contains(ALL))
+        static NONE: BTreeSet<String> = BTreeSet::new();
+        Some(self.0.as_ref().unwrap_or(&NONE)).filter(|names| !names.contains(ALL))
     }
 
     /// `namespace` is empty for a cluster-scoped object.
@@ -47,7 +47,7 @@ pub struct Finalizer {
     /// The plural name.
     pub resource: String,
     /// Release 0.3.0 does not record them; see [`PluginStatus::recorded_finalizers`].
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(default)]
     pub namespaces: Namespaces,
 }
 
@@ -72,7 +72,7 @@ impl Finalizer {
     #[must_use]
     pub fn is_handled(&self, declared: &[Self]) -> bool {
         let handled = self.handled_in(declared);
-        self.namespaces.0.iter().all(|namespace| handled.contains(namespace))
+        self.namespaces.0.iter().flatten().all(|namespace| handled.contains(namespace))
     }
 
     /// Returns a name such as `widgets.example.org`.
@@ -100,7 +100,7 @@ impl PluginStatus {
     pub fn recorded_finalizers(&self, spec_namespaces: &Namespaces) -> Vec<Finalizer> {
         let mut all = Vec::new();
         for mut finalizer in self.finalizers.iter().cloned() {
-            if finalizer.namespaces.0.is_empty() {
+            if finalizer.namespaces.0.is_none() {
                 finalizer.namespaces = spec_namespaces.clone();
             }
             finalizer.add_to(&mut all);

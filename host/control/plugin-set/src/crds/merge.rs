@@ -3,6 +3,7 @@
 //! The module's spec is arbitrary JSON. Its schemas stay JSON, and parts with the wrong shape are left
 //! for the API server to reject.
 
+use orlop_types::nullable;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -38,11 +39,14 @@ struct Conversion {
     rest: Map<String, Value>,
 }
 
+/// It must accept whatever the API server accepts, because a spec that cannot be read is not merged.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Version {
     name: String,
+    #[serde(deserialize_with = "nullable")]
     served: bool,
+    #[serde(deserialize_with = "nullable")]
     storage: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     subresources: Option<Value>,
@@ -251,6 +255,15 @@ mod tests {
         expected[PRESERVE] = true.into();
         assert_eq!(updated(&spec("v1", open.clone()), &declared).unwrap(), spec("v1", expected));
         assert_eq!(first_missing(&spec("v1", open), &declared).unwrap(), None);
+    }
+
+    #[test]
+    fn a_null_flag_does_not_prevent_the_merge() {
+        let old = spec("v1", object(json!({ "a": { "type": "string" } })));
+        let mut new = spec("v1", object(json!({})));
+        new["versions"][0]["served"] = Value::Null;
+
+        assert_eq!(updated(&old, &new).unwrap(), old);
     }
 
     #[test]

@@ -5,12 +5,13 @@ use crate::finalizers;
 use crate::manager::observed::Agreed;
 use crate::manager::stage::activity;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_plugin_api::{MasterReport, Plugin, PluginState, PluginStatus};
 use orlop_types::resources::PLUGINS;
 use orlop_types::{Decode, DecodeError, kind, nullable};
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 /// The maximum number of masters in a status. The most recent ones are kept.
 const MAX_MASTERS: usize = 16;
@@ -27,27 +28,17 @@ kind!(Verbatim, PLUGINS);
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct VerbatimStatus {
-    /// They are written back as they are.
-    #[serde(deserialize_with = "nullable")]
-    masters: Vec<MasterEntry>,
+    /// The entries of other masters are written back as they are.
+    masters: Value,
     // These are replaced as a whole, so a patch must remove their old fields.
     admission: Value,
     shadow: Value,
     canary: Value,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
-struct MasterEntry {
-    #[serde(default)]
-    name: String,
-    #[serde(flatten)]
-    report: Map<String, Value>,
-}
-
 /// Whether the status already has this entry.
 pub(super) fn has_entry(object: &Object, own: &MasterReport) -> Result<bool, DecodeError> {
-    let own = json!(own);
-    Ok(Verbatim::decode(object)?.status.masters.iter().any(|entry| json!(entry) == own))
+    Ok(list(&Verbatim::decode(object)?.status.masters).contains(&json!(own)))
 }
 
 /// Returns the merge patch for the object's status.
@@ -122,9 +113,15 @@ fn remove_stale(old: &Value, patch: &mut Value) {
 }
 
 /// Returns the entries of all masters, with this one last.
-fn with_own_entry(entries: &[MasterEntry], own: &MasterReport, departed: &[String]) -> Vec<Value> {
-    let others = entries.iter().filter(|entry| entry.name != own.name && !departed.contains(&entry.name));
-    let mut all: Vec<_> = others.map(|entry| json!(entry)).collect();
+fn with_own_entry(entries: &Value, own: &MasterReport, departed: &[String]) -> Vec<Value> {
+    #[derive(Deserialize)]
+    struct Entry {
+        name: String,
+    }
+
+    let is_removed = |Entry { name }| name == own.name || departed.contains(&name);
+    let mut all = list(entries).to_vec();
+    all.retain(|entry| !Entry::deserialize(entry).is_ok_and(is_removed));
     all.push(json!(own));
 
     all.drain(..all.len().saturating_sub(MAX_MASTERS));
