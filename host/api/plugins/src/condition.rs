@@ -126,6 +126,8 @@ string_enum! {
         SignatureRefused,
         /// The code of a program declares something else than its manifest.
         ManifestMismatch,
+        /// The module was built for an interface that this release no longer has.
+        RetiredWorld,
         /// The plugin lacks a permission.
         Forbidden,
         /// The plugin's permissions could not be checked.

@@ -1,8 +1,12 @@
 //! The adapter that provides active controller plugins to the controller manager.
 //!
+//! [`follow`] watches the set of active plugins, links each controller's module, and gives it to the controller manager,
+//! which makes all reads and writes. The adapter passes batches of keys in and plans out, and records each call in the
+//! plugin's health. A failure counts against the whole plugin only if it then fails a `probe` too.
+//!
 //! A candidate is called through the running controller and gets the active revision's keys and objects, so the manager
-//! refuses a candidate that selects other objects. It may read other [`fields`] of them. For a new plugin that starts in shadow, empty plans take the place
-//! of the active revision's.
+//! refuses a candidate that selects other objects. It may read other [`fields`] of them. For a new plugin that starts in
+//! shadow, empty plans take the place of the active revision's.
 #![forbid(unsafe_code)]
 
 mod candidate;

@@ -1,5 +1,10 @@
 //! The network access of plugins: HTTPS requests to granted endpoints, and image look-ups.
 //!
+//! The plugin manager tells the master's one [`Gateway`] which [`Endpoint`]s each plugin was granted, and the gateway keeps
+//! a client for each. Controllers and admission plugins reach these clients through their queries, which name an endpoint
+//! or an image. Cloud plugins reach theirs through [`CloudEndpoints`], by URL. The manager reads the failures back for
+//! the Plugin's status.
+//!
 //! Invariants:
 //! - Every request goes through `client::EndpointClient`, which applies the endpoint's limits, adds its credentials and
 //!   records its health. It uses no proxy and follows no redirect.

@@ -6,7 +6,8 @@
 use orlop_apimachinery::{ErrorChain, Object, ObjectError};
 use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, Patch, ResourceRef};
 use orlop_plugin_api::PluginChunk;
-use orlop_plugin_set::chunks::{ChunkError, UNUSED};
+use orlop_plugin_api::labels::UNUSED;
+use orlop_plugin_set::chunks::ChunkError;
 use orlop_plugin_set::interpreter::{self, InterpreterError, Interpreters};
 use orlop_types::meta::v1::ListMeta;
 use orlop_types::resources::{PLUGIN_CHUNKS, PLUGIN_REVISIONS, PLUGINS};

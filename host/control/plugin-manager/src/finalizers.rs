@@ -12,8 +12,7 @@ pub(crate) mod tracker;
 
 use orlop_controller_manager::Declaration;
 use orlop_plugin::Manifest;
-use orlop_plugin_api::Plugin;
-pub use orlop_plugin_api::{Finalizer, Namespaces};
+use orlop_plugin_api::{Finalizer, Namespaces, Plugin};
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::{ActivePlugin, PluginSet};
 
@@ -101,5 +100,13 @@ mod tests {
         };
         assert_eq!(recorded(json!(["a"])), [finalizer("a")]);
         assert_eq!(recorded(Value::Null), [finalizer(ALL)]);
+    }
+
+    #[test]
+    fn a_revision_that_is_confined_to_no_namespace_does_not_get_those_of_the_spec() {
+        let plugin =
+            json!({ "spec": { "namespaces": ["a"] }, "status": { "finalizers": [entry(json!([]))] } });
+        let plugin = Plugin::from_manifest(&plugin).unwrap();
+        assert_eq!(json!(record(&plugin, &[], &[])), json!([entry(json!([]))]));
     }
 }

@@ -17,7 +17,7 @@ use orlop_apimachinery::status::Reason;
 use orlop_client::{Api, ApiClient, ApiError, Patch};
 use orlop_plugin::Digest;
 use orlop_plugin_api::PluginChunk;
-pub use orlop_plugin_api::labels::UNUSED;
+use orlop_plugin_api::labels::UNUSED;
 use orlop_types::Decode as _;
 use orlop_types::resources::PLUGIN_CHUNKS;
 use serde_json::{Value, json};

@@ -1,5 +1,10 @@
 //! The set of active plugins, and everything else that the plugin manager, its adapters and the plugin tools share.
 //!
+//! The manager reads a Plugin's spec and module with [`object`], checks them against the [`policy`] and the cluster, and
+//! publishes the result as an [`ActivePlugin`] in a new [`PluginSet`]. The adapters watch that set and call its plugins.
+//! They record each call in the plugin's [`health`] and in a candidate's [`comparison`], from which the manager decides
+//! on rollbacks and promotions.
+//!
 //! - [`PluginSet`]: the immutable snapshot, which a [`PluginProvider`] publishes
 //! - [`object`], [`chunks`]: the `Plugin` object and its module, and large modules that are stored in the API
 //! - [`program`]: plugins that an interpreter runs from their source files

@@ -35,8 +35,7 @@ use orlop_gateway::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
 use orlop_plugin_api::ConditionReason;
-pub use orlop_plugin_api::annotations::MODULE;
-pub use orlop_plugin_api::labels::BUILTIN as BUILTIN_LABEL;
+use orlop_plugin_api::annotations::{MODULE, SKIP_TRIAL};
 pub use orlop_plugin_api::{AuditSpec, FinalizerPolicy};
 pub use program::Program;
 use serde::{Deserialize, Serialize};
@@ -47,26 +46,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The plugins embedded in the binary, as object name and module.
 pub type Builtins = &'static [(&'static str, EmbeddedModule)];
-
-/// The reason for refusing a plugin that lacks a permission.
-pub const FORBIDDEN: &str = "Forbidden";
-/// The reason for refusing a module of which a chunk does not exist.
-pub const CHUNK_MISSING: &str = "ChunkMissing";
-/// The reason if the cluster contradicts what a plugin declares.
-pub const INVALID_DECLARATION: &str = "InvalidDeclaration";
-/// The reason for refusing a revision that cannot be rolled out as `spec.rollout` specifies.
-pub const ROLLOUT_IMPOSSIBLE: &str = "RolloutImpossible";
-/// The reason why a Plugin is not Ready if `spec.revision` overrides a later change of its spec.
-pub const PINNED: &str = "Pinned";
-/// The reason of the conditions about finalizers that no active revision handles, or would handle after an update.
-pub const STRANDED_FINALIZERS: &str = "StrandedFinalizers";
-
-/// The condition that is false while a master reports that the plugin's RBAC objects are insufficient.
-pub const ROLES_BOUND: &str = "RolesBound";
-/// The condition that is false if the requested revision has refused its configuration.
-pub const CONFIG_ACCEPTED: &str = "ConfigAccepted";
-/// The condition that is false while objects have a stranded finalizer, and unknown while they are being counted.
-pub const FINALIZERS_HANDLED: &str = "FinalizersHandled";
 
 /// The default of `spec.revisionHistoryLimit`.
 const HISTORY: u64 = 10;
@@ -157,10 +136,10 @@ pub enum StageError {
     /// The revision cannot be rolled out with shadow or canary.
     #[error(transparent)]
     Rollout(#[from] RolloutError),
-    /// `waiver` is the value of [`controls::SKIP_TRIAL`] for this revision.
+    /// `waiver` is the value of [`SKIP_TRIAL`] for this revision.
     #[error(
         "{failures}; to activate it anyway, apply it with --skip-trial, or annotate the Plugin with {}={waiver}",
-        controls::SKIP_TRIAL
+        SKIP_TRIAL
     )]
     TrialFailed { failures: String, waiver: String },
     #[error(

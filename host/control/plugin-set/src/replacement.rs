@@ -6,13 +6,6 @@
 use crate::object::Builtins;
 use orlop_plugin::{Kind, Manifest};
 
-/// The condition that is true while another module is active in place of a built-in plugin.
-pub const REPLACES_BUILTIN: &str = "ReplacesBuiltin";
-/// The reason of [`REPLACES_BUILTIN`] for a replacement.
-pub const REPLACEMENT: &str = "Replacement";
-/// The reason for refusing a module that is not a replacement.
-pub const NAME_CONFLICT: &str = "NameConflict";
-
 /// The identity of a built-in plugin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Builtin {

@@ -19,13 +19,6 @@ use std::sync::Arc;
 use std::time::Instant;
 use tenants::Tenants;
 
-/// The reason for refusing a revision that has failed its trial.
-pub const TRIAL_FAILED: &str = "TrialFailed";
-/// The reason for refusing a revision for whose trial the host could not get the input.
-pub const TRIAL_INCOMPLETE: &str = "TrialIncomplete";
-/// The condition that is false if the latest trial had failures, even too few for a refusal.
-pub const INPUTS_HANDLED: &str = "InputsHandled";
-
 /// The maximum number of namespaces in a sample.
 pub const MAX_NAMESPACES: usize = 32;
 /// The maximum number of inputs of one namespace in a sample.

@@ -15,8 +15,9 @@ use crate::{Record, configuration, link};
 use async_trait::async_trait;
 use cluster::{Cluster, ListError};
 use orlop_apimachinery::{ErrorChain, Object};
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_client::{Api, ApiClient};
 use orlop_plugin::{Kind, Runtime};
+use orlop_plugin_api::annotations::SKIP_TRIAL;
 use orlop_plugin_set::health::Health;
 use orlop_plugin_set::object::controls;
 use orlop_plugin_set::trial::{Attempt, Outcome, Trial, TrialError, TrialRunner, Verdict, decide};
@@ -142,11 +143,11 @@ impl DryRuns {
 
     fn is_waived(&self, plugin: &ActivePlugin) -> bool {
         let object = self.list(async {
-            let object = self.client.get(ResourceRef::new(&PLUGINS, "", &plugin.object)).await;
+            let object = Api::dynamic(&*self.client, &PLUGINS, "").get(&plugin.object).await;
             object.map_err(|source| ListError::Request { resource: PLUGINS.to_string(), source })
         });
         let waiver = controls::waiver(plugin.digest(), &plugin.facts.spec);
-        object.is_ok_and(|object| object.annotation(controls::SKIP_TRIAL) == Some(waiver))
+        object.is_ok_and(|object| object.annotation(SKIP_TRIAL) == Some(waiver))
     }
 }
 

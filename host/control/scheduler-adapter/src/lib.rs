@@ -1,4 +1,12 @@
 //! The adapter that provides active scheduler plugins to the scheduler, by name, and also its [`planner`].
+//!
+//! The scheduler asks [`ActiveSchedulerPlugins`] for each plugin that a profile names. That looks the name up in the set
+//! of active plugins, and returns the module behind the scheduler's trait ([`wasm`]), which records each call in the
+//! plugin's health. A plugin that this master has not loaded gets a placeholder, for which pods wait.
+//!
+//! During a rollout, a wrapper in `trial` passes the calls to the candidate too, and [`views`] gives each revision only
+//! the fields that it declares. [`DryRuns`] tries a revision on the cluster's pods before it decides, without the
+//! scheduler.
 #![forbid(unsafe_code)]
 
 mod dry_run;

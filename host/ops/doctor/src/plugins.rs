@@ -107,7 +107,7 @@ fn check_state(plugin: &Plugin, subject: &str, report: &mut Report) {
                 "{status} and `orlop plugin logs {name}` show more; apply a fixed version, or roll back: `orlop plugin rollback {name}`"
             ),
         ),
-        PluginState::Refused if reason.is_some_and(|it| it.as_str() == "RetiredWorld") => {
+        PluginState::Refused if reason == Some(&ConditionReason::RetiredWorld) => {
             (Error, "plugin-retired", format!("rebuild the plugin and apply it, or {}", withdrawal(plugin)))
         }
         PluginState::Loading if plugin.status.stage == Some(Stage::Interpreter) => (

@@ -7,7 +7,6 @@ use crate::audit::PolicyTrials;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_plugin::Digest;
-use orlop_plugin_set::trial::INPUTS_HANDLED;
 use orlop_testkit::eventually;
 use orlop_types::resources::{PLUGINS, PODS, ROLE_BINDINGS, ROLES, SECRETS};
 use serde_json::Value;
@@ -67,7 +66,7 @@ pub(super) async fn apply(fixture: &Fixture, wasm: &[u8], mut spec: Value) -> Va
 }
 
 pub(super) fn failures(status: &Value) -> &str {
-    let condition = status["conditions"].as_array().unwrap().iter().find(|it| it["type"] == INPUTS_HANDLED);
+    let condition = status["conditions"].as_array().unwrap().iter().find(|it| it["type"] == "InputsHandled");
     condition.map_or("", |condition| condition["message"].as_str().unwrap())
 }
 

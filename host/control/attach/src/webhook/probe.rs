@@ -6,7 +6,7 @@ use super::{entries, stored};
 use crate::installation::NAME;
 use orlop_admission_adapter::hooks::Hook;
 use orlop_apimachinery::{ErrorChain, Object};
-use orlop_client::{Api, ApiClient, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, WriteOptions};
 use orlop_types::coordination::v1::Lease;
 use orlop_types::prelude::*;
 use orlop_types::resources::LEASES;
@@ -27,6 +27,15 @@ const TIMEOUT_SECONDS: u32 = 2;
 /// The first probes can precede the API server's view of the configuration, or of the Service's endpoints.
 const TOLERATED_FAILURES: u32 = 4;
 
+/// Why a probe did not arrive.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProbeError {
+    #[error("it was not called")]
+    NotCalled,
+    #[error(transparent)]
+    Api(ApiError),
+}
+
 /// Returns an entry that matches only probes.
 pub(super) fn webhook(namespace: &str, client_config: &Value) -> Value {
     json!({
@@ -42,16 +51,18 @@ pub(super) fn webhook(namespace: &str, client_config: &Value) -> Value {
     })
 }
 
-/// Makes an API server call the probe's webhook of any replica. The error says why the call did not arrive.
-pub(super) async fn send(client: &dyn ApiClient, namespace: &str, secret: &str) -> Result<(), String> {
+/// Makes an API server call the probe's webhook of any replica.
+pub(super) async fn send(client: &dyn ApiClient, namespace: &str, secret: &str) -> Result<(), ProbeError> {
     let metadata = json!({ "name": format!("{NAME}-probe"), "labels": { LABEL: "true" }, "annotations": { SECRET: secret } });
     let lease = json!({ "apiVersion": LEASES.api_version(), "kind": "Lease", "metadata": metadata });
     let options = WriteOptions { dry_run: true, ..WriteOptions::default() };
-    let result = Api::<Lease>::namespaced(client, namespace).with_options(&options).create(&lease).await;
 
-    let error =
-        result.map_or_else(|error| ErrorChain(&error).to_string(), |_| "it was not called".to_owned());
-    if error.contains(RESPONSE) { Ok(()) } else { Err(error) }
+    match Api::<Lease>::namespaced(client, namespace).with_options(&options).create(&lease).await {
+        Ok(_) => Err(ProbeError::NotCalled),
+        // The API server passes on only the text of a denial.
+        Err(ApiError::Status(status)) if status.message.contains(RESPONSE) => Ok(()),
+        Err(error) => Err(ProbeError::Api(error)),
+    }
 }
 
 /// Returns the secret with which a probe was sent.
@@ -131,7 +142,7 @@ impl Gate {
         if let Err(error) = send(client, namespace, "").await {
             self.failures += 1;
             self.replicas = None;
-            self.last_error = error;
+            self.last_error = ErrorChain(&error).to_string();
             return;
         }
 

@@ -4,12 +4,12 @@
 //! Plugin would keep the plugin running.
 
 use super::holders::{Remedy, Stranded};
+use super::of_set;
 use super::tracker::Tracker;
-use super::{Finalizer, of_set};
 use orlop_apimachinery::{ErrorChain, Object, Reason};
 use orlop_client::{Api, ApiClient, ApiError, Cache, Delta, EventRecorder, Informer, ListOptions, Patch};
 use orlop_plugin::Kind;
-use orlop_plugin_api::Plugin;
+use orlop_plugin_api::{Finalizer, Plugin};
 use orlop_plugin_set::PluginProvider;
 use orlop_types::core::v1::ConfigMap;
 use orlop_types::prelude::*;

@@ -1,6 +1,5 @@
 //! Finds the objects that have one stranded finalizer, and releases them or reports that their deletion is blocked.
 
-use super::{Finalizer, Namespaces};
 use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Object, Reason};
 use orlop_client::write::Reference;
@@ -8,6 +7,7 @@ use orlop_client::{
     Api, ApiClient, ApiError, ApiResource, EventRecorder, ListOptions, ObjectList, Occurrence, Patch,
     WatchEvent, WatchOptions,
 };
+use orlop_plugin_api::{Finalizer, Namespaces};
 use orlop_plugin_set::object::StageError;
 use orlop_types::core::v1::Namespace;
 use orlop_types::resources::NAMESPACES;

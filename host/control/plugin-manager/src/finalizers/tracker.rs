@@ -1,8 +1,8 @@
 //! Runs one watcher for each stranded finalizer, and sums up their results for a plugin.
 
-use super::Finalizer;
 use super::holders::{Holders, Stranded, Watcher};
 use orlop_client::{ApiClient, EventRecorder};
+use orlop_plugin_api::Finalizer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};

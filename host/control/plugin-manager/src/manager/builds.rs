@@ -40,8 +40,8 @@ enum BuildError {
 struct Outcome {
     name: String,
     finished: Instant,
-    /// The digest, or the cause of the failure.
-    result: Result<String, String>,
+    /// The digest of the interpreter.
+    result: Result<String, BuildError>,
 }
 
 /// It is locked during a build.
@@ -66,7 +66,10 @@ impl Builds {
         language: Language,
         name: &str,
     ) -> Result<String, StageError> {
-        let unavailable = |cause| failure(InterpreterError::Unavailable { name: name.to_owned(), cause });
+        let unavailable = |error: &BuildError| {
+            let cause = ErrorChain(error).to_string();
+            failure(InterpreterError::Unavailable { name: name.to_owned(), cause })
+        };
         let requested = Instant::now();
         let latest = self.latest.lock().entry(language).or_default().clone();
         let mut latest = latest.lock().await;
@@ -77,17 +80,17 @@ impl Builds {
                     return Ok(digest.clone());
                 }
                 // The plugins that have waited for one build share its failure.
-                Err(cause) if outcome.finished > requested => return Err(unavailable(cause.clone())),
+                Err(error) if outcome.finished > requested => return Err(unavailable(error)),
                 _ => {}
             }
         }
 
         let result = match self.build(name).await {
             Ok(module) => Ok(store(client, module).await?),
-            Err(error) => Err(ErrorChain(&error).to_string()),
+            Err(error) => Err(error),
         };
-        *latest = Some(Outcome { name: name.to_owned(), finished: Instant::now(), result: result.clone() });
-        result.map_err(unavailable)
+        let outcome = latest.insert(Outcome { name: name.to_owned(), finished: Instant::now(), result });
+        outcome.result.as_ref().cloned().map_err(unavailable)
     }
 
     async fn build(&self, name: &str) -> Result<Vec<u8>, BuildError> {

@@ -1,8 +1,9 @@
 //! Storing and reading interpreters, against an in-memory API.
 
 use super::*;
-use crate::chunks::{CHUNK_BYTES, UNUSED};
+use crate::chunks::CHUNK_BYTES;
 use orlop_client::{DeleteOptions, ResourceRef};
+use orlop_plugin_api::labels::UNUSED;
 use orlop_testkit::MemoryApi;
 use orlop_types::resources::PLUGIN_CHUNKS;
 use serde_json::json;

@@ -3,10 +3,10 @@
 use super::PluginSpec;
 use orlop_apimachinery::Object;
 use orlop_plugin::Digest;
-pub use orlop_plugin_api::annotations::{PROMOTED, ROLLBACK, SKIP_TRIAL};
+use orlop_plugin_api::annotations::PROMOTED;
 use serde_json::json;
 
-/// Returns the value of [`SKIP_TRIAL`], which identifies a module with the settings that its trial depends on.
+/// Returns the value of `orlop.dev/skip-trial`, which identifies a module with the settings that its trial depends on.
 #[must_use]
 pub fn waiver(module: Digest, spec: &PluginSpec) -> String {
     // The digest of a program depends on the build of its interpreter, which a file in git does not name.
@@ -22,19 +22,19 @@ pub fn waiver(module: Digest, spec: &PluginSpec) -> String {
     format!("{:.16}", Digest::of(tried.to_string().as_bytes()).hex())
 }
 
-/// Returns the value of [`PROMOTED`]. It includes the UID because a copy of the object starts at generation 1 again.
+/// Returns the value of `orlop.dev/promoted`. It includes the UID because a copy of the object starts at generation 1 again.
 #[must_use]
 pub fn promotion(uid: &str, generation: i64) -> String {
     format!("{uid}/{generation}")
 }
 
-/// Returns the value of [`ROLLBACK`]. The generation that is rolled back tells two rollbacks to one revision apart.
+/// Returns the value of `orlop.dev/rollback`. The generation that is rolled back tells two rollbacks to one revision apart.
 #[must_use]
 pub fn rollback(revision: u64, generation: i64) -> String {
     format!("{revision}/{generation}")
 }
 
-/// Returns the revision that a value of [`ROLLBACK`] names.
+/// Returns the revision that a value of `orlop.dev/rollback` names.
 #[must_use]
 pub fn rollback_target(value: &str) -> Option<u64> {
     value.split_once('/')?.0.parse().ok()

@@ -17,7 +17,7 @@ pub(super) struct Trial {
     passed: Option<Passed>,
     /// The generation that the leader has refused, and its failures.
     refused: Option<(i64, String)>,
-    /// The value of [`controls::SKIP_TRIAL`].
+    /// The value of [`orlop_plugin_api::annotations::SKIP_TRIAL`].
     waiver: Option<String>,
 }
 

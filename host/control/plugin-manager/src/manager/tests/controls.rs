@@ -4,7 +4,8 @@ use super::rollouts::inline;
 use super::*;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_plugin::Digest;
-use orlop_plugin_set::object::controls::{self, PROMOTED, ROLLBACK};
+use orlop_plugin_api::annotations::{PROMOTED, ROLLBACK};
+use orlop_plugin_set::object::controls;
 
 fn module(body: &str) -> Vec<u8> {
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Mine")).unwrap();

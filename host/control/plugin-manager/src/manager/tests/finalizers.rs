@@ -7,7 +7,6 @@ use orlop_apimachinery::Gvr;
 use orlop_apimachinery::json::{items, text};
 use orlop_plugin_fixtures::controller::widgets_with_finalizer;
 use orlop_plugin_set::access::crd_permission;
-use orlop_plugin_set::object::FINALIZERS_HANDLED;
 
 static WIDGETS: Gvr = Gvr::new("example.org", "v1", "widgets");
 const CLEANUP: &str = "example.org/cleanup";
@@ -42,7 +41,7 @@ impl Cluster {
 
     fn stranded(&self) -> Option<String> {
         let conditions = self.status("mine", "conditions");
-        let condition = items(&conditions).find(|it| it["type"] == FINALIZERS_HANDLED)?;
+        let condition = items(&conditions).find(|it| it["type"] == "FinalizersHandled")?;
         Some(text(&condition["message"]).to_owned())
     }
 

@@ -3,7 +3,6 @@
 use super::rollouts::inline;
 use super::*;
 use orlop_plugin_fixtures::planner;
-use orlop_plugin_set::replacement::{NAME_CONFLICT, REPLACEMENT, REPLACES_BUILTIN};
 
 impl Cluster {
     /// Returns the reason of a condition of the plugin `good`, or null.
@@ -33,10 +32,10 @@ async fn a_module_of_another_name_or_kind_is_refused() {
         cluster.active_revision("good", 1).await;
 
         cluster.put("good", &module);
-        cluster.until_reason("Ready", json!(NAME_CONFLICT)).await;
+        cluster.until_reason("Ready", json!("NameConflict")).await;
         cluster.await_message("good", "belongs to the built-in admission plugin Good").await;
         assert!(cluster.active("good").unwrap().builtin);
-        assert_eq!(cluster.reason_of(REPLACES_BUILTIN), Value::Null);
+        assert_eq!(cluster.reason_of("ReplacesBuiltin"), Value::Null);
         cluster.stop().await;
 
         // Neither a restart nor the record of the refused revision establishes it.
@@ -46,7 +45,7 @@ async fn a_module_of_another_name_or_kind_is_refused() {
 
         cluster.apply("good", json!({ "revision": 2 }));
         eventually("a verdict", || cluster.status("good", "observedGeneration") == 3).await.unwrap();
-        assert_eq!(cluster.reason_of("Ready"), NAME_CONFLICT);
+        assert_eq!(cluster.reason_of("Ready"), "NameConflict");
         assert!(cluster.active("good").unwrap().builtin);
         cluster.stop().await;
     }
@@ -59,7 +58,7 @@ async fn an_object_that_exists_before_the_first_start_is_refused() {
     api.put(&PLUGINS, json!({ "metadata": { "name": "good", "generation": 1 }, "spec": spec })).unwrap();
 
     let cluster = Cluster::start(api).await;
-    cluster.until_reason("Ready", json!(NAME_CONFLICT)).await;
+    cluster.until_reason("Ready", json!("NameConflict")).await;
     assert!(cluster.active("good").unwrap().builtin);
     cluster.stop().await;
 }
@@ -70,11 +69,11 @@ async fn a_replacement_is_reported_until_it_is_deleted() {
     cluster.active_revision("good", 1).await;
 
     cluster.put("good", &admission::plugin("Good", admission::DENY));
-    cluster.until_reason(REPLACES_BUILTIN, json!(REPLACEMENT)).await;
+    cluster.until_reason("ReplacesBuiltin", json!("Replacement")).await;
 
     cluster.delete("good").await;
     cluster.await_message("good", "built in").await;
-    assert_eq!(cluster.reason_of(REPLACES_BUILTIN), Value::Null);
+    assert_eq!(cluster.reason_of("ReplacesBuiltin"), Value::Null);
     cluster.stop().await;
 }
 
@@ -92,7 +91,7 @@ async fn a_stored_conflict_is_refused_and_gets_its_failure_policy() {
         // The second start depends on the status that the first one has written.
         for _ in 0..2 {
             let new = Cluster::restart(&api, builtins()).await;
-            new.until_reason("Ready", json!(NAME_CONFLICT)).await;
+            new.until_reason("Ready", json!("NameConflict")).await;
             new.await_message("good", "the built-in plugin Good runs meanwhile").await;
             assert!(new.active("good").unwrap().builtin);
             assert_eq!([new.status("good", "kind"), new.status("good", "plugin")], [kind, "Other"]);

@@ -5,7 +5,8 @@ use super::rollouts::inline;
 use super::*;
 use async_trait::async_trait;
 use orlop_plugin::Digest;
-use orlop_plugin_set::object::controls::{self, SKIP_TRIAL};
+use orlop_plugin_api::annotations::SKIP_TRIAL;
+use orlop_plugin_set::object::controls;
 use orlop_plugin_set::trial::{Attempt, Outcome, Trial, TrialError, TrialRunner};
 
 enum Runner {
