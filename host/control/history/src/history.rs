@@ -278,7 +278,11 @@ fn string(object: &Object, path: &str) -> Option<String> {
 }
 
 pub(crate) fn created_at(object: &Object) -> Option<Millis> {
-    Some(object.meta().creation_timestamp.parse::<jiff::Timestamp>().ok()?.as_millisecond())
+    parse_time(&object.meta().creation_timestamp)
+}
+
+pub(crate) fn parse_time(text: &str) -> Option<Millis> {
+    text.parse().ok().map(jiff::Timestamp::as_millisecond)
 }
 
 #[cfg(test)]

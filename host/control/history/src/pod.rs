@@ -1,7 +1,8 @@
 //! The fields of a pod from which its record is made, when the time of a change is not known from the watch.
+//!
+//! Times stay text, because kube-apiserver accepts some that `jiff` cannot read.
 
-use crate::history::Millis;
-use jiff::Timestamp;
+use crate::history::{Millis, parse_time};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_types::resources::PODS;
 use orlop_types::{ConditionStatus, Decode, kind, nullable};
@@ -30,13 +31,14 @@ impl PodView {
 
     pub(crate) fn scheduled_at(&self) -> Option<Millis> {
         let scheduled = self.true_conditions().find(|it| it.r#type == "PodScheduled")?;
-        scheduled.last_transition_time.map(Timestamp::as_millisecond)
+        parse_time(scheduled.last_transition_time.as_ref()?)
     }
 
     pub(crate) fn finished_at(&self) -> Option<Millis> {
-        let times = self.status.container_statuses.iter().filter_map(|it| it.state.terminated.finished_at);
+        let containers = self.status.container_statuses.iter();
+        let times = containers.filter_map(|it| parse_time(it.state.terminated.finished_at.as_ref()?));
         // Runtimes report 1970 for some containers that never ran.
-        times.max().map(Timestamp::as_millisecond).filter(|time| *time > 0)
+        times.max().filter(|time| *time > 0)
     }
 
     pub(crate) fn was_preempted(&self) -> bool {
@@ -88,7 +90,7 @@ struct Condition {
     status: ConditionStatus,
     #[serde(deserialize_with = "nullable")]
     reason: String,
-    last_transition_time: Option<Timestamp>,
+    last_transition_time: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -108,5 +110,5 @@ struct ContainerState {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Terminated {
-    finished_at: Option<Timestamp>,
+    finished_at: Option<String>,
 }

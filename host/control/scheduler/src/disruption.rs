@@ -5,9 +5,10 @@ use crate::decode::decode_or_warn;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::selector::Selector;
 use orlop_types::meta::v1::LabelSelector;
-use orlop_types::policy::v1::PodDisruptionBudget;
-use orlop_types::prelude::*;
-use orlop_types::rules;
+use orlop_types::resources::POD_DISRUPTION_BUDGETS;
+use orlop_types::{kind, nullable, rules};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -22,18 +23,43 @@ struct Budget {
     disrupted: HashSet<Box<str>>,
 }
 
+/// A PodDisruptionBudget without its times, of which kube-apiserver accepts more than `jiff` reads.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BudgetView {
+    #[serde(deserialize_with = "nullable")]
+    spec: Spec,
+    #[serde(deserialize_with = "nullable")]
+    status: Status,
+}
+
+kind!(BudgetView, POD_DISRUPTION_BUDGETS);
+
+#[derive(Default, Deserialize)]
+struct Spec {
+    selector: Option<LabelSelector>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    #[serde(deserialize_with = "nullable")]
+    disruptions_allowed: i64,
+    #[serde(deserialize_with = "nullable")]
+    disrupted_pods: BTreeMap<Box<str>, IgnoredAny>,
+}
+
 impl Budget {
-    fn of(budget: &PodDisruptionBudget) -> Self {
-        let selector = budget.spec().selector.as_ref();
-        let status = budget.status();
+    fn of(BudgetView { spec, status }: BudgetView) -> Self {
+        let selector = spec.selector.as_ref();
 
         // As upstream, a missing, empty or invalid selector protects no pod from preemption.
         let compiled = selector.filter(|it| !is_empty(it)).and_then(|it| rules::selector(Some(it)).ok());
         Self {
             selector: compiled.unwrap_or_else(Selector::nothing),
             selects_all: selector.is_some_and(is_empty),
-            allowed: status.disruptions_allowed.map_or(0, i64::from),
-            disrupted: status.disrupted_pods.iter().flatten().map(|(name, _)| name.as_str().into()).collect(),
+            allowed: status.disruptions_allowed,
+            disrupted: status.disrupted_pods.into_keys().collect(),
         }
     }
 }
@@ -64,7 +90,7 @@ impl Budgets {
         };
 
         let budget = match decode_or_warn(object) {
-            Some(budget) => Budget::of(&budget),
+            Some(budget) => Budget::of(budget),
             // Rebalancing then moves no pod of the namespace.
             None => Budget {
                 selector: Selector::nothing(),

@@ -276,5 +276,6 @@ fn is_preempted(pod: &Pod) -> bool {
 /// Returns when the pod got the condition DisruptionTarget.
 fn disrupted_since(pod: &Pod) -> Option<Arc<str>> {
     let life = PodLife::of(&pod.object)?;
-    Some(life.status.conditions.get_true("DisruptionTarget")?.last_transition_time?.to_string().into())
+    let since = &life.status.conditions.get_true("DisruptionTarget")?.last_transition_time;
+    (!since.is_empty()).then(|| since.0.as_str().into())
 }

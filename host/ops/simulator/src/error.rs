@@ -37,9 +37,6 @@ pub enum Error {
         #[source]
         source: orlop_client::ApiError,
     },
-    /// An object that configures the cluster's scheduler cannot be read.
-    #[error(transparent)]
-    Decode(#[from] orlop_types::DecodeError),
     /// The WebAssembly runtime does not start.
     #[error(transparent)]
     Runtime(#[from] orlop_plugin::RuntimeError),

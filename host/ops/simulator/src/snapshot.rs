@@ -121,13 +121,14 @@ impl Snapshot {
     /// # Errors
     /// If a request fails, for example for lack of permission.
     pub async fn fetch(client: &dyn ApiClient, window: Span, now: jiff::Timestamp) -> Result<Self, Error> {
-        let (plugins, disabled) = plugins(client, "scheduler").await?;
+        let mut notes = Vec::new();
+        let (plugins, disabled) = plugins(client, "scheduler", &mut notes).await?;
         let mut this = Self {
             kind: Self::KIND.to_owned(),
             format: FORMAT,
             from: now.as_millisecond() - window.0.cast_signed(),
             until: now.as_millisecond(),
-            notes: Vec::new(),
+            notes,
             scheduler_config: None,
             profiles: BTreeMap::new(),
             plugins,
@@ -139,7 +140,8 @@ impl Snapshot {
         };
         this.fetch_history(client).await?;
         for profile in list(client, &SCHEDULER_PROFILES, &ListOptions::default()).await? {
-            let accepted = SchedulerProfile::decode(&profile)?.status.accepted.filter(Value::is_object);
+            let decoded = or_note(SchedulerProfile::decode(&profile), &mut this.notes);
+            let accepted = decoded.and_then(|it| it.status.accepted).filter(Value::is_object);
             this.profiles.extend(accepted.map(|spec| (profile.name().to_owned(), spec)));
         }
         this.replace_object_names(client).await?;
@@ -156,7 +158,7 @@ impl Snapshot {
     async fn replace_object_names(&mut self, client: &dyn ApiClient) -> Result<(), Error> {
         let mut aliases = BTreeMap::new();
         for plugin in list(client, &PLUGINS, &ListOptions::default()).await? {
-            let status = PluginStatus::of(&plugin)?;
+            let Some(status) = or_note(PluginStatus::of(&plugin), &mut self.notes) else { continue };
             if status.kind == "scheduler" && self.plugins.iter().all(|other| other.name != plugin.name()) {
                 aliases.insert(plugin.name().to_owned(), status.plugin);
             }
@@ -178,7 +180,8 @@ impl Snapshot {
                 .await?;
         }
         // A custom planner replaces the built-in one.
-        let planner = plugins(client, "planner").await?.0.into_iter().min_by_key(|planner| planner.builtin);
+        let (planners, _) = plugins(client, "planner", &mut self.notes).await?;
+        let planner = planners.into_iter().min_by_key(|planner| planner.builtin);
         self.planner = planner.as_ref().map(|planner| planner.name.clone());
         self.plugins.extend(planner);
         Ok(())
@@ -338,18 +341,24 @@ struct ModuleSource {
 }
 
 /// Returns the active plugins of a kind, and the names of all plugins that are turned off.
-async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugin>, Vec<String>), Error> {
+async fn plugins(
+    client: &dyn ApiClient,
+    kind: &str,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<ClusterPlugin>, Vec<String>), Error> {
     let all = ListOptions::default();
     let mut revisions = BTreeMap::new();
     for object in list(client, &PLUGIN_REVISIONS, &all).await? {
-        let spec = PluginRevision::decode(&object)?.spec;
+        let Some(PluginRevision { spec, .. }) = or_note(PluginRevision::decode(&object), notes) else {
+            continue;
+        };
         revisions.entry((spec.plugin, u64::try_from(spec.revision).ok())).or_insert(object);
     }
 
     let mut plugins = Vec::new();
     let mut disabled = Vec::new();
     for object in list(client, &PLUGINS, &all).await? {
-        let Plugin { spec, status, .. } = Plugin::decode(&object)?;
+        let Some(Plugin { spec, status, .. }) = or_note(Plugin::decode(&object), notes) else { continue };
         if !spec.is_enabled() {
             disabled.extend(Some(status.plugin).filter(|name| !name.is_empty()));
             continue;
@@ -362,11 +371,13 @@ async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugi
         let (resource, active) =
             revision.map_or((&PLUGINS, &object), |revision| (&PLUGIN_REVISIONS, revision));
         let unreadable = |error| DecodeError::new(resource, active, error);
-        let mut spec = active.parse::<WithSpec>().map_err(unreadable)?.spec;
+        let whole = WithSpec::deserialize(active.to_value()).map_err(unreadable);
+        let Some(WithSpec { mut spec }) = or_note(whole, notes) else { continue };
         // Without the module, the simulator asks for --module, and only if a profile enables the plugin.
         let _ = orlop_plugin_set::object::embed_module(client, &mut spec).await;
 
-        let ModuleSpec { module, source, config } = ModuleSpec::deserialize(spec).map_err(unreadable)?;
+        let spec = ModuleSpec::deserialize(spec).map_err(unreadable);
+        let Some(ModuleSpec { module, source, config }) = or_note(spec, notes) else { continue };
         plugins.push(ClusterPlugin {
             name: status.plugin,
             digest: status.active_digest,
@@ -376,6 +387,19 @@ async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugi
         });
     }
     Ok((plugins, disabled))
+}
+
+/// An object that cannot be read is left out of the snapshot, with one note.
+fn or_note<T>(decoded: Result<T, DecodeError>, notes: &mut Vec<String>) -> Option<T> {
+    let note = match decoded {
+        Ok(object) => return Some(object),
+        Err(error) => format!("An object is left out: {}.", ErrorChain(&error)),
+    };
+
+    if !notes.contains(&note) {
+        notes.push(note);
+    }
+    None
 }
 
 /// Returns the objects in the order of their names.

@@ -12,10 +12,9 @@ use orlop_scheduler::Engine;
 use orlop_scheduler::action::WriteError;
 use orlop_scheduler::engine::BatchKind;
 use orlop_scheduler::objects::WatchKey;
+use orlop_scheduler::pod::PodFacts;
 use orlop_scheduler::surroundings::Surrounding;
-use orlop_types::core::v1::Pod;
 use orlop_types::nullable;
-use orlop_types::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -201,8 +200,7 @@ impl Store {
         now: Instant,
     ) -> Result<(), Status> {
         let stored = self.get(key).ok_or_else(|| not_found(key))?;
-        let pod = Pod::decode(stored).map_err(|error| Status::bad_request(ErrorChain(&error).to_string()))?;
-        if pod.node_name().is_some() {
+        if !PodFacts::from_object(stored).node.is_empty() {
             return Err(Status::failure(Reason::Conflict, format!("pod {:?} is already bound", key.name)));
         }
 

@@ -10,8 +10,7 @@ use super::{Aborted, Batch, parse_time};
 use crate::action::Key;
 use crate::placement::{Binder, Placer, State};
 use crate::pod::Uid;
-use crate::pod::life::{PodLife, Status};
-use jiff::Timestamp;
+use crate::pod::life::{Condition, PodLife, Status};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::condition::TERMINATION_OVERDUE;
@@ -25,8 +24,8 @@ const REQUEUE_TIME_ANNOTATION: &str = "orlop.dev/requeue-time";
 
 /// Returns when a pod got its node.
 pub(super) fn bound_at(status: &Status) -> Option<Time> {
-    let scheduled = status.conditions.get_true("PodScheduled").and_then(|it| it.last_transition_time);
-    scheduled.or(status.start_time).map(Timestamp::as_millisecond)
+    let scheduled = status.conditions.get_true("PodScheduled").and_then(Condition::transition_time);
+    scheduled.or_else(|| status.start_time.parse())
 }
 
 /// Returns when a pod ended, or was given up.
@@ -35,9 +34,8 @@ pub(super) fn ended_at(status: &Status) -> Option<Time> {
         return lost.transition_time();
     }
 
-    let finished = status.terminated().filter_map(|exit| exit.finished_at).max();
-    let last_change = || status.conditions.0.iter().filter_map(|it| it.last_transition_time).max();
-    finished.or_else(last_change).map(Timestamp::as_millisecond)
+    let finished = status.terminated().filter_map(|exit| exit.finished_at.parse()).max();
+    finished.or_else(|| status.conditions.0.iter().filter_map(Condition::transition_time).max())
 }
 
 impl Batch {

@@ -9,7 +9,6 @@ use super::jobs::Job;
 use super::queues::Block;
 use super::span;
 use crate::pod::life::{ContainerStatus, PodLife, Waiting};
-use jiff::Timestamp;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobPhase, reason};
@@ -60,10 +59,7 @@ impl NotStarted {
         super::pass::clip(&mut message);
 
         let succeeded = life.status.terminated().filter(|exit| exit.exit_code == Some(0));
-        let since = succeeded
-            .filter_map(|exit| exit.finished_at)
-            .map(Timestamp::as_millisecond)
-            .fold(bound, Time::max);
+        let since = succeeded.filter_map(|exit| exit.finished_at.parse()).fold(bound, Time::max);
 
         // One failure after a long run is not a timeout. Only the last run is excused, so a crash loop still is one.
         let excused = containers().filter_map(interrupted_run_time).fold(0, Time::max);
@@ -102,8 +98,8 @@ fn interrupted_run_time(container: &ContainerStatus) -> Option<Time> {
     };
 
     // A container that could not be started can have 1970 as its start.
-    let started = Some(run.started_at?.as_millisecond()).filter(|time| *time > 0)?;
-    Some(run.finished_at?.as_millisecond() - started)
+    let started = run.started_at.parse().filter(|time| *time > 0)?;
+    Some(run.finished_at.parse()? - started)
 }
 
 /// Returns which container of a job has not started, preferring one with an error.

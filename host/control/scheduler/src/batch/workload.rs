@@ -6,7 +6,7 @@ use super::dependencies::Dependencies;
 use super::queues::Block;
 use super::status::timestamp;
 use crate::decode::decode_or_warn;
-use crate::pod::life::{Condition, Conditions};
+use crate::pod::life::{Condition, Conditions, TimeText};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_apimachinery::resources::{ResourceList, pod_limits, pod_requests};
@@ -261,7 +261,8 @@ fn set_condition(conditions: &mut Conditions, kind: &str, wanted: Option<Conditi
 
     conditions.0.retain(|it| it.r#type != kind);
     if let Some(mut wanted) = wanted {
-        wanted.last_transition_time = timestamp(now);
+        wanted.last_transition_time =
+            TimeText(timestamp(now).as_ref().map(ToString::to_string).unwrap_or_default());
         conditions.0.push(wanted);
     }
 }

@@ -71,7 +71,8 @@ pub(crate) struct Status {
     pub(crate) phase: PodPhase,
     #[serde(deserialize_with = "nullable")]
     pub(crate) reason: String,
-    pub(crate) start_time: Option<Timestamp>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) start_time: TimeText,
     #[serde(deserialize_with = "nullable")]
     pub(crate) conditions: Conditions,
     #[serde(deserialize_with = "nullable")]
@@ -125,8 +126,25 @@ pub(crate) struct Terminated {
     pub(crate) reason: String,
     #[serde(deserialize_with = "nullable")]
     pub(crate) message: String,
-    pub(crate) started_at: Option<Timestamp>,
-    pub(crate) finished_at: Option<Timestamp>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) started_at: TimeText,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) finished_at: TimeText,
+}
+
+/// A time as it is stored, or empty. kube-apiserver accepts times that `jiff` cannot read, and one of those must not
+/// hide the rest of its object.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TimeText(pub(crate) String);
+
+impl TimeText {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn parse(&self) -> Option<Time> {
+        self.0.parse().ok().map(Timestamp::as_millisecond)
+    }
 }
 
 /// The conditions of a pod or a Job.
@@ -155,8 +173,8 @@ pub(crate) struct Condition {
     pub(crate) reason: String,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub(crate) message: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) last_transition_time: Option<Timestamp>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "TimeText::is_empty")]
+    pub(crate) last_transition_time: TimeText,
     #[serde(flatten)]
     other: Map<String, Value>,
 }
@@ -167,7 +185,7 @@ impl Condition {
     }
 
     pub(crate) fn transition_time(&self) -> Option<Time> {
-        self.last_transition_time.map(Timestamp::as_millisecond)
+        self.last_transition_time.parse()
     }
 }
 
@@ -181,7 +199,15 @@ mod tests {
         let stored = json!([
             {"type": "Failed", "status": "True", "lastProbeTime": null, "lastTransitionTime": "2026-01-31T10:00:00Z"},
             {"type": "example.com/Own", "status": "Perhaps", "reason": "R", "message": "m", "weight": 2},
+            {"type": "Late", "status": "False", "lastTransitionTime": "9999-12-31T23:59:59Z"},
         ]);
         assert_eq!(json!(Conditions::deserialize(&stored).unwrap()), stored);
+    }
+
+    #[test]
+    fn a_time_out_of_range_counts_as_absent() {
+        let pod = json!({"status": {"phase": "Failed", "startTime": "9999-12-31T23:59:59Z"}});
+        let PodLife { status, .. } = PodLife::deserialize(&pod).unwrap();
+        assert_eq!((status.phase, status.start_time.parse()), (PodPhase::Failed, None));
     }
 }

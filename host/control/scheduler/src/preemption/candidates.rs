@@ -175,7 +175,5 @@ fn columns<'a, 'b: 'a, P: Iterator<Item = &'a PotentialVictim<'b>>>(
 
 /// Returns when a pod started. A pod that has not started counts as the youngest.
 pub(super) fn started(pod: &Pod) -> i64 {
-    PodLife::of(&pod.object)
-        .and_then(|life| life.status.start_time)
-        .map_or(i64::MAX, |at| at.as_millisecond())
+    PodLife::of(&pod.object).and_then(|life| life.status.start_time.parse()).unwrap_or(i64::MAX)
 }

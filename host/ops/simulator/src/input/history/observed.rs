@@ -12,6 +12,7 @@ use orlop_history::objects::KUEUE_QUEUE_LABEL;
 use orlop_types::meta::v1::ObjectMeta;
 use orlop_types::{HasMetadata, nullable};
 use serde::Deserialize;
+use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 
 const GROUP_LABELS: [&str; 2] = ["kueue.x-k8s.io/pod-group-name", "scheduling.x-k8s.io/pod-group"];
@@ -43,7 +44,8 @@ struct OwnerJob {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct OwnerSpec {
-    queue: Option<String>,
+    /// A custom resource may hold anything here.
+    queue: Value,
 }
 
 pub(super) struct Adapter<'a> {
@@ -113,7 +115,7 @@ impl<'a> Adapter<'a> {
 
         let label = |keys: [&str; 2]| keys.into_iter().find_map(|key| pod.metadata.label(key));
         let owner = controller.and_then(|it| self.owners.get(&it.uid));
-        let queue = owner.and_then(|it| it.metadata.label(KUEUE_QUEUE_LABEL).or(it.spec.queue.as_deref()));
+        let queue = owner.and_then(|it| it.metadata.label(KUEUE_QUEUE_LABEL).or(it.spec.queue.as_str()));
         let queue = queue.or(label(QUEUE_LABELS));
         let group = owner
             .and_then(|it| it.metadata.name.as_deref())
