@@ -78,7 +78,7 @@ impl HasConditions for PolicyStatus {
 }
 
 /// An entry of a SchedulerProfile's `status.plugins`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProfileRemark {
     /// The message for the user.
     pub message: String,

@@ -10,7 +10,6 @@ use orlop_plugin_api::{
     Condition, ConditionReason, ConditionType, PolicyStatus, ProfileRemark, RemarkReason,
 };
 use orlop_scheduler::TrialFailures;
-use orlop_scheduler::config::{self, Remark};
 use orlop_types::ConditionStatus::{False, True};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -29,7 +28,7 @@ pub(crate) enum Acceptance {
     /// The spec is applied, except for the settings that the message lists.
     PartlyInForce(String),
     /// The same for a SchedulerProfile, whose status also lists these settings in `plugins`.
-    ProfilePartlyInForce(Vec<Remark>),
+    ProfilePartlyInForce(Vec<ProfileRemark>),
     /// A file takes precedence over the spec.
     Overridden(String),
     Refused(String),
@@ -55,7 +54,7 @@ impl Acceptance {
     /// Returns `status.plugins`.
     fn plugins(&self) -> Vec<ProfileRemark> {
         match self {
-            Self::ProfilePartlyInForce(remarks) => remarks.iter().map(profile_remark).collect(),
+            Self::ProfilePartlyInForce(remarks) => remarks.clone(),
             Self::FailedTrial { failures, .. } => {
                 let TrialFailures { name, revision, message } = failures.clone();
                 vec![ProfileRemark {
@@ -68,15 +67,6 @@ impl Acceptance {
             _ => Vec::new(),
         }
     }
-}
-
-fn profile_remark(remark: &Remark) -> ProfileRemark {
-    let reason = match remark.reason {
-        config::RemarkReason::Overridden => RemarkReason::Overridden,
-        config::RemarkReason::NotActive => RemarkReason::NotActive,
-        config::RemarkReason::NotCalled => RemarkReason::NotCalled,
-    };
-    ProfileRemark { message: remark.message.clone(), name: remark.name.clone(), reason, revision: None }
 }
 
 /// Returns the status of a PluginPolicy or a SchedulerProfile. The leader replaces one that cannot be read.

@@ -1,12 +1,12 @@
 //! The sources of the configuration: a file, and objects merged into it.
 
 use crate::config::{
-    ConfigError, DEFAULT_CONFIG, Overlays, PluginSpec, Remark, RemarkReason, Remarks, SchedulerConfig,
-    renamed_file, secondary,
+    ConfigError, DEFAULT_CONFIG, Overlays, PluginSpec, Remarks, SchedulerConfig, renamed_file, secondary,
 };
 use crate::error::SchedulerError;
 use crate::framework::{Hooks, PluginFactory};
 use crate::plan::UnusablePlugins;
+use orlop_plugin_api::{ProfileRemark, RemarkReason};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -129,10 +129,11 @@ impl Sources {
         for profile in &config.profiles {
             for (plugin, message) in profile.uncalled(|name, hook| plugins.implements(name, hook)) {
                 tracing::warn!(profile = profile.scheduler_name, "{message}");
-                let remark = Remark {
+                let remark = ProfileRemark {
                     message: message.clone(),
                     name: plugin.clone(),
                     reason: RemarkReason::NotCalled,
+                    revision: None,
                 };
                 remarks.entry(profile.scheduler_name.clone()).or_default().insert(remark);
                 uncalled.entry(plugin).or_default().push(message);

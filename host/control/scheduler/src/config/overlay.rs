@@ -5,44 +5,22 @@
 use super::aliases::rename;
 use super::{ConfigError, File, FileProfile, invalid};
 use orlop_apimachinery::json::items;
-use serde::{Deserialize, Serialize};
+use orlop_plugin_api::{ProfileRemark, RemarkReason};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SAMPLING: &str = "percentageOfNodesToScore";
 
 /// The settings of each profile's object that have no effect.
-pub(crate) type Remarks = BTreeMap<String, BTreeSet<Remark>>;
+pub(crate) type Remarks = BTreeMap<String, BTreeSet<ProfileRemark>>;
 
-/// An entry of a SchedulerProfile's `status.plugins`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Remark {
-    pub message: String,
-    /// The plugin, or else the field, that it is about.
-    pub name: String,
-    pub reason: RemarkReason,
+fn overridden(name: &str, message: String) -> ProfileRemark {
+    ProfileRemark { message, name: name.to_owned(), reason: RemarkReason::Overridden, revision: None }
 }
 
-/// Why a setting of a SchedulerProfile has no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum RemarkReason {
-    /// The configuration file takes precedence.
-    Overridden,
-    /// No active scheduler plugin has this name.
-    NotActive,
-    /// Another plugin comes first at one of its extension points.
-    NotCalled,
-}
-
-impl Remark {
-    fn overridden(name: &str, message: String) -> Self {
-        Self { message, name: name.to_owned(), reason: RemarkReason::Overridden }
-    }
-
-    fn not_active(name: &str) -> Self {
-        let message = format!("{name} is not an active scheduler plugin");
-        Self { message, name: name.to_owned(), reason: RemarkReason::NotActive }
-    }
+fn not_active(name: &str) -> ProfileRemark {
+    let message = format!("{name} is not an active scheduler plugin");
+    ProfileRemark { message, name: name.to_owned(), reason: RemarkReason::NotActive, revision: None }
 }
 
 /// Specs by the name of their profile.
@@ -129,7 +107,7 @@ pub fn renamed_file(text: &str, aliases: &BTreeMap<String, String>) -> Result<St
     Ok(if is_renamed { whole.to_string() } else { text.to_owned() })
 }
 
-fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTreeSet<Remark> {
+fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTreeSet<ProfileRemark> {
     let mut remarks = BTreeSet::new();
     for (point, list, plugin) in choices(spec) {
         let name = name_of(plugin);
@@ -137,9 +115,9 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
         let collides =
             |(_, list, other): (_, &str, _)| name_of(other) == name || name == "*" && list == "enabled";
         if choices(file).any(collides) {
-            remarks.insert(Remark::overridden(name, format!("scheduler.yaml takes precedence for {name}")));
+            remarks.insert(overridden(name, format!("scheduler.yaml takes precedence for {name}")));
         } else if name != "*" && !known.iter().any(|known| known == name) {
-            remarks.insert(Remark::not_active(name));
+            remarks.insert(not_active(name));
         } else {
             edit(profile, &["plugins", point, list], |plugins| plugins.push(plugin.clone()));
         }
@@ -147,12 +125,9 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
     for args in items(&spec["pluginConfig"]) {
         let name = name_of(args);
         if items(&file["pluginConfig"]).any(|other| name_of(other) == name) {
-            remarks.insert(Remark::overridden(
-                name,
-                format!("scheduler.yaml already sets the arguments of {name}"),
-            ));
+            remarks.insert(overridden(name, format!("scheduler.yaml already sets the arguments of {name}")));
         } else if !known.iter().any(|known| known == name) {
-            remarks.insert(Remark::not_active(name));
+            remarks.insert(not_active(name));
         } else {
             edit(profile, &["pluginConfig"], |all| {
                 all.retain(|built_in| name_of(built_in) != name);
@@ -165,10 +140,7 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
         if file[SAMPLING].is_null() {
             profile[SAMPLING] = percentage.clone();
         } else {
-            remarks.insert(Remark::overridden(
-                SAMPLING,
-                format!("scheduler.yaml takes precedence for {SAMPLING}"),
-            ));
+            remarks.insert(overridden(SAMPLING, format!("scheduler.yaml takes precedence for {SAMPLING}")));
         }
     }
     remarks
