@@ -44,8 +44,7 @@ pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
 
 /// Requests a one-time login code, and returns it with the server's URL.
 async fn login(args: &DashboardArgs) -> Result<(String, LoginCode)> {
-    let mut config = args.api.kubeconfigs(Effect::Read).await?.config().await?;
-    config.read_timeout = Some(Duration::from_secs(70));
+    let config = args.api.kubeconfigs(Effect::Read).await?.config().await?;
     let server = config.cluster_url.to_string();
     let body = json!({"seconds": args.duration.as_secs()}).to_string();
 

@@ -7,7 +7,6 @@ use orlop_kubeconfig::dev_cluster::HINT;
 use orlop_kubeconfig::document::Document;
 use orlop_kubeconfig::{ClusterFlags, Source, check_name, dev_cluster, merged};
 use orlop_roles::directories::{DEV_KUBECONFIG, is_dev_cluster};
-use serde::Deserialize;
 use serde_json::Value;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -105,7 +104,7 @@ impl Destination {
             format!("{} was not changed; repair it, or choose another file with --output", to.display())
         })?;
         if !self.overwrite {
-            self.check_name(&to, &Document::deserialize(admin)?)?;
+            self.check_name(&to, &Document::from(admin))?;
         }
 
         replace(&to, &text).with_context(|| format!("cannot write {}", to.display()))?;
@@ -121,9 +120,9 @@ impl Destination {
         for file in
             of_user.files().into_iter().filter(|_| is_merged).chain([to]).filter(|file| file.is_file())
         {
-            let old: Option<Document> = orlop_yaml::from_slice(&fs::read(file)?)
+            let old: Value = orlop_yaml::from_slice(&fs::read(file)?)
                 .with_context(|| format!("cannot read {}", file.display()))?;
-            if let Err(error) = check_name(&old.unwrap_or_default(), admin, &self.name) {
+            if let Err(error) = check_name(&Document::from(&old), admin, &self.name) {
                 bail!(
                     "nothing was changed, because in {} {error}; choose another --name, or replace it with --overwrite",
                     file.display()

@@ -38,6 +38,8 @@ const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("orlop/", env!(
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the server may be silent during a request that is not a stream.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an upload and the start of its response may take. An API server gives up after a minute.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
 /// How long a failed request is retried. It is short because a user is waiting.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -149,7 +151,7 @@ impl Kubeconfigs {
         connect(self.config().await?)
     }
 
-    /// Creates a client without timeouts, for commands that upload modules or follow a log.
+    /// Creates a client for commands that upload modules or follow a log. See [`client_for`].
     pub async fn streaming_client(&self) -> Result<HttpsClient> {
         client_for(self.config().await?)
     }
@@ -195,10 +197,11 @@ fn redact(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// Creates a client with the timeouts of `config`. Its errors do not name the server.
+/// Creates a client whose requests fail if they get no response, but whose streams may be silent for any time. Its
+/// errors do not name the server.
 pub fn client_for(config: kube::Config) -> Result<HttpsClient> {
     let transport = KubeTransport { prefix: String::new(), client: connect(config)? };
-    Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, Duration::MAX))
+    Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, RESPONSE_TIMEOUT))
 }
 
 pub fn current_cluster(kubeconfig: &Kubeconfig) -> Option<&kube::config::Cluster> {

@@ -106,6 +106,7 @@ mod tests {
 
         assert_eq!(conflict("clusters: [{name: dev, cluster: {server: theirs}}]"), Some("cluster"));
         assert_eq!(conflict("users: [{name: dev}]"), Some("user"));
+        assert_eq!(conflict("users: 3\nclusters: [7, {name: dev, cluster: {server: 1}}]"), Some("cluster"));
         assert_eq!(conflict("contexts: [{name: dev, context: {cluster: other}}]"), Some("context"));
         let shared = format!("{ours}contexts: [{{name: staging, context: {{cluster: staging, user: dev}}}}]");
         assert_eq!(conflict(&shared), Some("user"));

@@ -54,12 +54,14 @@ fn file(path: &Path) -> Kubeconfigs {
     ClusterFlags::file(path.to_owned()).kubeconfigs()
 }
 
-/// Checks that both forms of the client send this bearer token.
+/// Checks that all forms of the client send this bearer token.
 async fn assert_token(kubeconfigs: &Kubeconfigs, token: &str) {
     let expected = json!(format!("Bearer {token}"));
-    let response =
-        kubeconfigs.https_client().await.unwrap().raw(Method::GET, "/", Bytes::new()).await.unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&response).unwrap(), expected);
+    for client in [kubeconfigs.https_client().await, kubeconfigs.streaming_client().await] {
+        let response = client.unwrap().raw(Method::GET, "/", Bytes::new()).await.unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&response).unwrap(), expected);
+    }
+
     let request = http::Request::get("/").body(Vec::new()).unwrap();
     assert_eq!(kubeconfigs.kube_client().await.unwrap().request::<Value>(request).await.unwrap(), expected);
 }
@@ -70,7 +72,7 @@ async fn an_exec_plugin_provides_the_token() {
     let credential = json!({
         "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "from-exec"},
     });
-    let config = kubeconfig(&mock_server(2), Some(exec(&format!("echo '{credential}'"))));
+    let config = kubeconfig(&mock_server(3), Some(exec(&format!("echo '{credential}'"))));
     assert_token(&file(&write(directory.path(), "config", &config)), "from-exec").await;
 }
 
@@ -138,7 +140,7 @@ async fn a_list_of_files_is_merged_and_token_files_are_read() {
     let users = json!({"users": [{"name": "test", "user": {"tokenFile": "token"}}]});
     let files = vec![
         directory.path().join("missing"),
-        write(directory.path(), "cluster", &kubeconfig(&mock_server(2), None)),
+        write(directory.path(), "cluster", &kubeconfig(&mock_server(3), None)),
         write(directory.path(), "users", &users),
     ];
     assert_token(&Kubeconfigs { source: Source::Variable, files, context: None }, "from-file").await;

@@ -9,7 +9,7 @@ use crate::session::{FIELD_MANAGER, REVISION_MANAGER};
 use crate::spec::{ApplySettings, ResolvedSource, revise};
 use crate::waiting::until;
 use crate::{Session, Verdict, last_applied, replacement, stranded};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use orlop_apimachinery::{Object, Reason};
 use orlop_client::{Api, ApiError, ListOptions, Patch};
 use orlop_plugin::{Inspection, Retired};
@@ -208,6 +208,7 @@ pub(crate) async fn modify(
 
     written.map_err(|error| match error.downcast_ref::<ApiError>() {
         Some(failure) if failure.is_not_found() => anyhow::Error::msg(lookup::does_not_exist(name)),
+        Some(failure) if failure.is_conflict() => too_many_conflicts(name),
         Some(_) => error.context(cannot_write(name)),
         None => error,
     })
@@ -215,6 +216,10 @@ pub(crate) async fn modify(
 
 fn cannot_write(name: &str) -> String {
     format!("cannot write plugin.orlop.dev/{name}")
+}
+
+fn too_many_conflicts(name: &str) -> anyhow::Error {
+    anyhow!("{}: too many conflicting updates", cannot_write(name))
 }
 
 /// The result of a write.
@@ -275,7 +280,7 @@ pub(crate) async fn write(
             kept_config: settings.config.is_none() && old_config.is_some_and(|config| *config != json!({})),
         });
     }
-    bail!("{}: too many conflicting updates", cannot_write(name))
+    Err(too_many_conflicts(name))
 }
 
 /// Replaces the annotations and the spec, unless the object has changed since it was read. A merge patch would leave
@@ -319,7 +324,7 @@ pub async fn revisions(session: &Session, name: &str) -> Result<Vec<(PluginRevis
 
     let mut found = Vec::new();
     for object in objects.context("cannot list the plugin's revisions")? {
-        found.push((PluginRevision::decode(&object)?, object));
+        found.extend(session.readable(PluginRevision::decode(&object)).map(|revision| (revision, object)));
     }
     found.sort_by_key(|(revision, _)| revision.spec.revision);
     Ok(found)

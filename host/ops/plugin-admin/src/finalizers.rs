@@ -1,7 +1,7 @@
 //! Finds and releases the objects that have a plugin's finalizers.
 
 use crate::discovery::{self, Resource};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use orlop_apimachinery::Object;
 use orlop_client::{Api, DynamicApi, HttpsClient};
 use orlop_plugin_api::{Finalizer, Plugin};
@@ -102,6 +102,7 @@ impl Holder {
         let metadata = client.metadata_only();
         let objects = DynamicApi::dynamic(&metadata, &self.resource.gvr, &self.namespace);
         match objects.modify(&self.name, without_finalizer).await {
+            Err(error) if error.is_conflict() => bail!("too many conflicting updates"),
             Err(error) if !error.is_not_found() => Err(error.into()),
             _ => Ok(()),
         }

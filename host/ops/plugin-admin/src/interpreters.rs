@@ -2,7 +2,7 @@
 
 use crate::{Environment, Session, format_error, upload};
 use anyhow::{Context, Result, anyhow, bail};
-use orlop_client::Api;
+use orlop_client::{Api, ListOptions};
 use orlop_plugin_api::{PluginChunk, PluginRevision, StoredSource};
 use orlop_plugin_set::interpreter::{self, InterpreterError, Language, Packed};
 use orlop_types::meta::v1::ObjectMeta;
@@ -108,10 +108,12 @@ async fn add_cluster(
         entry.plugins.insert(plugin.to_owned());
     };
 
-    for plugin in session.plugins().list().await? {
+    let all = ListOptions::default();
+    for plugin in session.plugins().list_each(&all).await?.filter_map(|it| session.readable(it)) {
         add(plugin.name(), interpreter_of(&plugin.metadata, &plugin.spec.source));
     }
-    for revision in Api::<PluginRevision>::all(&session.client).list().await? {
+    let revisions = Api::<PluginRevision>::all(&session.client).list_each(&all).await?;
+    for revision in revisions.filter_map(|it| session.readable(it)) {
         add(&revision.spec.plugin, interpreter_of(&revision.metadata, &revision.spec.source));
     }
 

@@ -2,7 +2,7 @@
 
 use crate::Session;
 use anyhow::{Context, Result};
-use orlop_apimachinery::{ErrorChain, Object};
+use orlop_apimachinery::Object;
 use orlop_client::{Api, ApiError};
 use orlop_plugin_api::Plugin;
 use orlop_types::prelude::*;
@@ -40,15 +40,8 @@ pub(crate) async fn all(session: &Session) -> Result<Vec<Plugin>> {
 
 /// Leaves out an unreadable Plugin, with a warning.
 async fn readable(session: &Session) -> Result<Vec<(Plugin, Arc<Object>)>, ApiError> {
-    let progress = session.progress();
-    let mut all = Vec::new();
-    for object in session.plugins().undecoded().list().await? {
-        match Plugin::decode(&object) {
-            Ok(plugin) => all.push((plugin, object)),
-            Err(error) => progress.warning(&progress.printable(&ErrorChain(&error).to_string())),
-        }
-    }
-    Ok(all)
+    let objects = session.plugins().undecoded().list().await?.into_iter();
+    Ok(objects.filter_map(|object| Some((session.readable(Plugin::decode(&object))?, object))).collect())
 }
 
 /// Whether a Plugin runs a module that is embedded in the binary.

@@ -1,10 +1,12 @@
 //! What the caller provides to an operation.
 
 use crate::Progress;
+use orlop_apimachinery::ErrorChain;
 use orlop_client::{Api, HttpsClient};
 use orlop_plugin_api::Plugin;
 use orlop_plugin_set::object::Builtins;
 use orlop_plugin_tools::interpreters::InterpreterStore;
+use orlop_types::DecodeError;
 
 pub(crate) const FIELD_MANAGER: &str = "orlop-plugin";
 /// The manager of rollbacks and promotions, which must survive a sync. `kubectl apply --server-side` takes over all
@@ -38,5 +40,13 @@ impl Session {
 
     pub(crate) fn progress(&self) -> &'static dyn Progress {
         self.environment.progress
+    }
+
+    /// Warns of an item of a list that cannot be read, so that the command can continue with the others.
+    pub(crate) fn readable<K>(&self, decoded: Result<K, DecodeError>) -> Option<K> {
+        let progress = self.progress();
+        decoded
+            .inspect_err(|error| progress.warning(&progress.printable(&ErrorChain(error).to_string())))
+            .ok()
     }
 }

@@ -101,9 +101,10 @@ pub async fn log_lines(
 /// Returns the Events about a plugin, oldest first.
 pub async fn events(session: &Session, name: &str) -> Result<Vec<Event>> {
     let about = format!("involvedObject.kind=Plugin,involvedObject.name={name}");
-    let found = Api::<Event>::all(&session.client).list_matching(&ListOptions::fields(about)).await;
+    let found = Api::<Event>::all(&session.client).list_each(&ListOptions::fields(about)).await;
 
-    let mut found = found.context("cannot read Events")?;
+    let mut found: Vec<_> =
+        found.context("cannot read Events")?.filter_map(|it| session.readable(it)).collect();
     found.sort_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0));
     Ok(found)
 }

@@ -11,10 +11,11 @@ use orlop_submit::{ID_LABEL, JOB_IDS};
 use orlop_types::resources::{JOBS, QUEUED_JOBS};
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long to wait for the QueuedJob of a new Job.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A job ID, `NAME`, `KIND/NAME`, or `KIND.GROUP/NAME` as kubectl prints it. `_TASK` after it names a task of an array.
 #[derive(Clone, Debug)]
@@ -165,10 +166,19 @@ async fn wait_for_record(client: &HttpsClient, namespace: &str, reference: &Refe
         owners.get(&reference.name).await.ok()?
     };
 
-    let with_owner = |record: Option<QueuedJob>| record.filter(|record| !record.status.owner.name.is_empty());
-    let records = Api::namespaced(client, namespace);
-    let record = records.wait_until(owner.label(JOB_LABEL)?, RECORD_TIMEOUT, with_owner).await.ok()??;
-    Some(Job::from(record)).filter(|job| reference.matches(job))
+    let name = owner.label(JOB_LABEL)?;
+
+    // `wait_until` would end at a failed request, and the user would be told that the job does not exist.
+    let start = Instant::now();
+    while start.elapsed() < RECORD_TIMEOUT {
+        if let Ok(record) = Api::<QueuedJob>::namespaced(client, namespace).get(name).await
+            && !record.status.owner.name.is_empty()
+        {
+            return Some(Job::from(record)).filter(|job| reference.matches(job));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    None
 }
 
 /// Returns the jobs without duplicates, or an error if any reference does not name exactly one whole job.

@@ -9,11 +9,13 @@ mod roles;
 mod tenants;
 
 use anyhow::Result;
+use orlop_apimachinery::ErrorChain;
 use orlop_apimachinery::local_path::{KEEP_DELETED, PROVISIONER};
 use orlop_backup::STATUS;
-use orlop_client::{Api, HttpsClient};
+use orlop_client::{Api, HttpsClient, ListOptions};
 use orlop_machines::query::nodes;
 use orlop_machines::version::Version;
+use orlop_types::DecodeError;
 use orlop_types::core::v1::ConfigMap;
 use orlop_types::prelude::*;
 use orlop_types::storage::v1::StorageClass;
@@ -37,7 +39,8 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         None => Vec::new(),
     };
 
-    for class in Api::<StorageClass>::all(client).list().await? {
+    for class in Api::<StorageClass>::all(client).list_each(&ListOptions::default()).await? {
+        let Some(class) = readable(class, &mut warnings) else { continue };
         let deletes = class.provisioner == PROVISIONER && class.reclaim_policy.as_deref() == Some("Delete");
         if deletes && class.annotation(KEEP_DELETED).is_none() {
             warnings.push(format!(
@@ -59,6 +62,11 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let settings = orlop_roles::migrations::preview(client).await?;
     warnings.extend(settings.into_iter().map(|setting| setting.description));
     Ok(warnings)
+}
+
+/// Returns an object, or warns that it was not checked. The previous release may have stored what this one cannot read.
+fn readable<K>(decoded: Result<K, DecodeError>, warnings: &mut Vec<String>) -> Option<K> {
+    decoded.inspect_err(|error| warnings.push(format!("{}. It was not checked", ErrorChain(error)))).ok()
 }
 
 /// `last` is the file name of the schedule's latest backup.

@@ -3,6 +3,7 @@
 //! Release 0.4.0 exempts a node that has run an earlier release. Only a file on that node shows this, and the API does
 //! not show whether a kernel has AppArmor. So every node of 0.4.0 with the embedded runtime is a candidate.
 
+use super::readable;
 use anyhow::Result;
 use orlop_client::{Api, HttpsClient, ListOptions};
 use orlop_machines::query::nodes;
@@ -20,7 +21,7 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
 
     let mut warnings = Vec::new();
     for node in Api::<Node>::all(client).list_each(&ListOptions::default()).await? {
-        let node = node?;
+        let Some(node) = readable(node, &mut warnings) else { continue };
         let info = node.status().node_info.as_ref();
         let runtime =
             info.and_then(|info| info.container_runtime_version.split("://").next()).unwrap_or_default();
@@ -31,7 +32,7 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         let on_node = ListOptions::fields(format!("spec.nodeName={}", node.name()));
         let mut affected = Vec::new();
         for pod in Api::<Pod>::all(client).list_each(&on_node).await? {
-            let pod = pod?;
+            let Some(pod) = readable(pod, &mut warnings) else { continue };
             if is_affected(&pod) {
                 affected.push(format!("{}/{}", pod.namespace(), pod.name()));
             }

@@ -2,16 +2,17 @@
 //!
 //! The expressions are searched as text. A field counts as guarded if the same expression or a match condition tests it.
 
-use anyhow::{Context, Result};
+use super::readable;
+use anyhow::Result;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::json::list;
 use orlop_client::{DynamicApi, HttpsClient};
 use orlop_types::admissionregistration::v1::Variable;
-use orlop_types::nullable;
 use orlop_types::resources::{
     MUTATING_ADMISSION_POLICIES, MUTATING_WEBHOOK_CONFIGURATIONS, VALIDATING_ADMISSION_POLICIES,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 };
+use orlop_types::{DecodeError, nullable};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -96,9 +97,10 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     for (kind, resource) in &KINDS {
         for object in DynamicApi::dynamic(client, resource, "").list().await? {
+            let decoded = object.parse().map_err(|source| DecodeError::new(resource, &object, source));
+            let Some(Admission { spec, webhooks }) = readable(decoded, &mut warnings) else { continue };
+
             let subject = format!("{kind} {}", object.name());
-            let Admission { spec, webhooks } =
-                object.parse().with_context(|| format!("cannot read {subject}"))?;
             warnings.extend(describe(&subject, &spec));
 
             for webhook in &webhooks {

@@ -1,5 +1,6 @@
 //! Names the routes and load balancers whose restrictions are enforced from this release on.
 
+use super::readable;
 use crate::doctor::refused_routes;
 use anyhow::Result;
 use orlop_client::{Api, HttpsClient, ListOptions};
@@ -19,7 +20,7 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         closed.map(|it| format!("{}: after the upgrade, {}", it.route, it.message)).collect();
 
     for (name, ingress) in &survey.redirecting {
-        if has_redirected(&Ingress::decode(ingress)?) {
+        if readable(Ingress::decode(ingress), &mut warnings).is_none_or(|ingress| has_redirected(&ingress)) {
             continue;
         }
         warnings.push(format!(
@@ -37,7 +38,7 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     }
 
     for service in Api::<Service>::all(client).list_each(&ListOptions::default()).await? {
-        let service = service?;
+        let Some(service) = readable(service, &mut warnings) else { continue };
         let settings = ignored_settings(&service);
         if !settings.is_empty() {
             warnings.push(format!(

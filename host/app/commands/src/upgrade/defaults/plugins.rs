@@ -1,5 +1,6 @@
 //! Names the plugins that have too wide a grant, or that rely on an exception which this release removes.
 
+use super::readable;
 use anyhow::Result;
 use orlop_client::{Api, HttpsClient, ListOptions};
 use orlop_plugin_admin::permissions;
@@ -12,11 +13,13 @@ use std::collections::BTreeMap;
 
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
-    for plugin in Api::<Plugin>::all(client).list().await? {
+    for plugin in Api::<Plugin>::all(client).list_each(&ListOptions::default()).await? {
+        let Some(plugin) = readable(plugin, &mut warnings) else { continue };
         warnings.extend(any_role(&plugin).into_iter().chain(claims(&plugin)));
     }
 
-    let events = Api::<Event>::all(client).list_matching(&ListOptions::fields("reason=FieldIgnored")).await?;
+    let events = Api::<Event>::all(client).list_each(&ListOptions::fields("reason=FieldIgnored")).await?;
+    let events: Vec<_> = events.filter_map(|event| readable(event, &mut warnings)).collect();
     warnings.extend(ignored_fields(&events));
     Ok(warnings)
 }

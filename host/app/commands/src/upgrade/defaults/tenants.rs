@@ -1,5 +1,6 @@
 //! Names the objects that tenants can no longer create.
 
+use super::readable;
 use anyhow::Result;
 use orlop_client::{Api, HttpsClient, ListOptions};
 use orlop_pod_security::ENFORCE_LABEL;
@@ -19,7 +20,7 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     }
 
     for service in Api::<Service>::all(client).list_each(&ListOptions::default()).await? {
-        let service = service?;
+        let Some(service) = readable(service, &mut warnings) else { continue };
         if service.spec().external_ips.as_ref().is_some_and(|ips| !ips.is_empty()) {
             warnings.push(format!(
                 "service {}/{}: it keeps its external IPs, but only administrators will be able to add one that is not a \
