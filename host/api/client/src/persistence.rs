@@ -8,6 +8,7 @@
 //!   tell this from losing the masters a moment after its start.
 //! - If older objects are better than none, as for DNS, it uses a [`Persistence::saving`] client, and asks for
 //!   [`Persistence::last_known`]. Its informer gets only what a master has sent, so the component can tell the two apart.
+//!   It goes on if the disk stalls.
 //!
 //! Invariant: replayed objects are never older than those that an informer has received. If that is uncertain, the
 //! informer waits for a master, and its component leaves the kernel's rules as they are.

@@ -2,7 +2,7 @@
 
 use super::Persistence;
 use super::collection::{Collection, Selection};
-use super::recorder::{blocking, record};
+use super::recorder::{blocking, record, save};
 use crate::api::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchEvent, WatchOptions, WatchStream, WriteOptions,
@@ -165,7 +165,7 @@ impl ApiClient for PersistentClient {
             let events = Vec::from_iter(list.items.iter().cloned().map(WatchEvent::Added));
             let keep_after =
                 (collection.recorders.load(Ordering::SeqCst) > 0).then_some(list.resource_version);
-            blocking(&collection, move |collection| collection.replace(&events, keep_after)).await?;
+            save(&collection, move |collection| collection.replace(&events, keep_after)).await?;
         }
         Ok(list)
     }

@@ -1,8 +1,8 @@
 //! The objects of each watch, in memory and in a [`Log`].
 //!
-//! A change is in the log before its informer gets it. The log has one of two names. `*.jsonl` may be replayed, and
-//! `*.older` may lack changes. A log that misses a change is renamed first, because old objects would replace newer rules in
-//! the kernel. If the disk refuses that too, a marker in memory lasts as long as those rules.
+//! The log has one of two names. `*.jsonl` may be replayed, so it has each change before its informer gets it. `*.older`
+//! may lack changes. A log that misses a change is renamed first, because old objects would replace newer rules in the
+//! kernel. If the disk refuses that too, a marker in memory lasts as long as those rules.
 
 use super::log::{self, Change, Guarantee, Key, Log, key};
 use crate::api::{ListOptions, WatchEvent};
@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -69,6 +70,8 @@ struct Version {
 
 type Objects = BTreeMap<Key, Version>;
 
+type Work = Box<dyn FnOnce(&Collection) + Send>;
+
 #[derive(Default)]
 struct State {
     /// `None` until a master has listed the objects.
@@ -89,6 +92,8 @@ pub(super) struct Collection {
     outdated_marker: Option<PathBuf>,
     boot: Arc<str>,
     state: Mutex<State>,
+    /// The work that waits for the disk. `Some` while a thread performs it.
+    backlog: Mutex<Option<Vec<Work>>>,
     /// Whether a watch was requested since the last sweep.
     is_requested: AtomicBool,
     /// Whether a replaying client has watched these objects, so that the log must be current.
@@ -123,6 +128,32 @@ fn existing(objects: &Objects) -> impl Iterator<Item = &Arc<Object>> {
 }
 
 impl Collection {
+    /// Runs `work` on another thread, after all earlier work. Returns that thread, unless it was still busy. Does not block.
+    pub(super) fn enqueue(self: &Arc<Self>, work: Work) -> Option<JoinHandle<()>> {
+        let mut backlog = self.backlog.lock();
+        let is_busy = backlog.is_some();
+        backlog.get_or_insert_default().push(work);
+        if is_busy {
+            return None;
+        }
+
+        let this = self.clone();
+        Some(tokio::task::spawn_blocking(move || {
+            while let Some(batch) = this.take_backlog() {
+                for work in batch {
+                    work(&this);
+                }
+            }
+        }))
+    }
+
+    fn take_backlog(&self) -> Option<Vec<Work>> {
+        let mut backlog = self.backlog.lock();
+        let batch = backlog.take().filter(|batch| !batch.is_empty())?;
+        *backlog = Some(Vec::new());
+        Some(batch)
+    }
+
     /// Replaces the objects by the result of these events, except for those that have changed after `keep_after`.
     pub(super) fn replace(&self, events: &[WatchEvent], keep_after: Option<u64>) {
         let mut state = self.state.lock();
@@ -328,6 +359,7 @@ impl Collections {
                     .map(|memory| memory.join(selection.file_name()).with_extension(OUTDATED)),
                 boot: self.boot.clone(),
                 state: Mutex::default(),
+                backlog: Mutex::default(),
                 is_requested: AtomicBool::default(),
                 is_replayed: AtomicBool::default(),
                 recorders: AtomicUsize::default(),
@@ -395,6 +427,25 @@ mod tests {
     use super::*;
     use orlop_types::resources::SERVICES;
     use serde_json::json;
+
+    #[tokio::test]
+    async fn work_keeps_its_order_behind_a_stalled_disk() {
+        let collections = Collections::new(PathBuf::from("unused"), None, "boot");
+        let collection = collections.get_or_create(&Selection::new(&SERVICES, "", "", "")).unwrap();
+        let (resume, stall) = std::sync::mpsc::channel::<()>();
+        let writer = collection.enqueue(Box::new(move |_| stall.recv().unwrap())).unwrap();
+
+        let (report, done) = std::sync::mpsc::channel();
+        for number in 0..3 {
+            let report = report.clone();
+            assert!(collection.enqueue(Box::new(move |_| report.send(number).unwrap())).is_none());
+        }
+
+        resume.send(()).unwrap();
+        writer.await.unwrap();
+        assert_eq!(Vec::from_iter(done.try_iter()), [0, 1, 2]);
+        assert!(collection.enqueue(Box::new(|_| {})).is_some());
+    }
 
     #[test]
     fn an_informer_that_is_behind_undoes_nothing() {

@@ -5,10 +5,13 @@ use crate::api::{ApiError, WatchEvent, WatchStream};
 use futures::stream::{self, ReadyChunks, StreamExt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of events in one write.
 const MAX_BATCH: usize = 256;
+/// How long an informer waits for a log that is never replayed.
+const MAX_DISK_WAIT: Duration = Duration::from_secs(1);
 
 type Batch = Vec<Result<WatchEvent, ApiError>>;
 
@@ -52,6 +55,22 @@ pub(super) async fn blocking<T: Send + 'static>(
     done.map_err(|error| ApiError::Transport { message: format!("cannot access saved objects: {error}") })
 }
 
+/// Changes a collection, and returns when its informer may get the same change.
+pub(super) async fn save(
+    collection: &Arc<Collection>,
+    change: impl FnOnce(&Collection) + Send + 'static,
+) -> Result<(), ApiError> {
+    if collection.is_replayed.load(Ordering::SeqCst) {
+        return blocking(collection, change).await;
+    }
+
+    // This log may be behind, so a stalled disk must not keep the node from following its pods.
+    if let Some(writer) = collection.enqueue(Box::new(change)) {
+        let _ = tokio::time::timeout(MAX_DISK_WAIT, writer).await;
+    }
+    Ok(())
+}
+
 impl Recorder {
     async fn next(&mut self) -> Option<Batch> {
         let batch = self.events.next().await;
@@ -70,8 +89,7 @@ impl Recorder {
                 // Another watch may be ahead. Otherwise the list is right even with a lower revision, as after a restore.
                 let keep_after =
                     (self.collection.recorders.load(Ordering::SeqCst) > 1).then_some(resource_version);
-                blocking(&self.collection, move |collection| collection.replace(&initial, keep_after))
-                    .await?;
+                save(&self.collection, move |collection| collection.replace(&initial, keep_after)).await?;
             } else {
                 self.initial.as_mut().unwrap_or(&mut changes).push(event.clone());
             }
@@ -80,7 +98,7 @@ impl Recorder {
         if changes.is_empty() {
             return Ok(());
         }
-        blocking(&self.collection, move |collection| collection.apply(&changes)).await
+        save(&self.collection, move |collection| collection.apply(&changes)).await
     }
 }
 
