@@ -4,7 +4,7 @@
 
 use crate::annotations::{self, REFRESH_IMAGES};
 use crate::events::{Recorder, Severity};
-use crate::objects::{FIRST_READ_TIMEOUT, Objects};
+use crate::objects::{FIRST_READ_TIMEOUT, Keep, Objects};
 use crate::pod::model::{Role, spec_of};
 use crate::volumes::ImageVolumes;
 use access::ImageAccess;
@@ -269,18 +269,19 @@ impl ImagePuller {
         }
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let names = crate::container::env::Names { secrets, ..Default::default() };
-        let sources = match self.objects.fetch(namespace, uid, &names, FIRST_READ_TIMEOUT).await {
-            Ok(sources) => sources,
-            Err(error) => {
-                tracing::warn!(
-                    namespace,
-                    name = pod.metadata.name,
-                        error = %ErrorChain(&error),
-                    "image pull secrets could not be read"
-                );
-                return Vec::new();
-            }
-        };
+        let sources =
+            match self.objects.fetch(namespace, uid, &names, Keep::InMemory, FIRST_READ_TIMEOUT).await {
+                Ok(sources) => sources,
+                Err(error) => {
+                    tracing::warn!(
+                        namespace,
+                        name = pod.metadata.name,
+                            error = %ErrorChain(&error),
+                        "image pull secrets could not be read"
+                    );
+                    return Vec::new();
+                }
+            };
 
         let mut credentials = Vec::new();
         for secret in sources.secrets.values().flatten() {

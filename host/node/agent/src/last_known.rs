@@ -1,6 +1,6 @@
 //! Selects the objects that the agent saves, so that it can start while no API server is reachable.
 //!
-//! The agent saves its pods, its Node, and the ConfigMaps that its pods refer to. The node's shared informers save the
+//! The agent saves its pods, its Node, and the ConfigMaps of their environments. The node's shared informers save the
 //! Services. The agent's caches never hold saved objects: a saved list may lack a pod, and only a master's list may cause
 //! containers to be removed.
 

@@ -30,9 +30,18 @@ pub(crate) enum ObjectError {
     Invalid(#[from] DecodeError),
 }
 
+/// Where the node keeps a ConfigMap. Secrets are never on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Keep {
+    /// For a volume, whose files outlast the agent anyway.
+    InMemory,
+    /// For an environment, which a container needs again after a start without an API server.
+    OnDisk,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
-    ConfigMap,
+    ConfigMap(Keep),
     Secret,
 }
 
@@ -52,9 +61,9 @@ pub(crate) type OnChange = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// The cache of ConfigMaps and Secrets.
 pub(crate) struct Objects {
-    /// Saves the ConfigMaps for a start without an API server.
-    config_map_client: Arc<dyn ApiClient>,
-    secret_client: Arc<dyn ApiClient>,
+    /// For [`Keep::OnDisk`].
+    saving_client: Arc<dyn ApiClient>,
+    client: Arc<dyn ApiClient>,
     entries: Mutex<HashMap<Key, Entry>>,
     on_change: OnChange,
     tasks: TaskTracker,
@@ -63,20 +72,13 @@ pub(crate) struct Objects {
 
 impl Objects {
     pub(crate) fn new(
-        config_map_client: Arc<dyn ApiClient>,
-        secret_client: Arc<dyn ApiClient>,
+        saving_client: Arc<dyn ApiClient>,
+        client: Arc<dyn ApiClient>,
         on_change: OnChange,
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> Self {
-        Self {
-            config_map_client,
-            secret_client,
-            entries: Mutex::new(HashMap::new()),
-            on_change,
-            tasks,
-            cancel,
-        }
+        Self { saving_client, client, entries: Mutex::new(HashMap::new()), on_change, tasks, cancel }
     }
 
     fn watch(&self, kind: Kind, namespace: &str, name: &str, uid: &str) -> Cache {
@@ -87,8 +89,9 @@ impl Objects {
             return entry.cache.clone();
         }
         let (client, gvr) = match kind {
-            Kind::ConfigMap => (&self.config_map_client, &CONFIG_MAPS),
-            Kind::Secret => (&self.secret_client, &SECRETS),
+            Kind::ConfigMap(Keep::OnDisk) => (&self.saving_client, &CONFIG_MAPS),
+            Kind::ConfigMap(Keep::InMemory) => (&self.client, &CONFIG_MAPS),
+            Kind::Secret => (&self.client, &SECRETS),
         };
         let options = crate::last_known::named(namespace, name);
         let pods = Arc::new(Mutex::new(HashSet::from([uid.into()])));
@@ -119,7 +122,7 @@ impl Objects {
         match tokio::time::timeout(timeout, cache.synced()).await {
             Ok(true) => Ok(cache.get(namespace, name)),
             _ => {
-                let kind = if kind == Kind::ConfigMap { "configmap" } else { "secret" };
+                let kind = if kind == Kind::Secret { "secret" } else { "configmap" };
                 Err(ObjectError::NotSynced { kind })
             }
         }
@@ -143,9 +146,9 @@ impl Objects {
 
     /// Starts to watch `names` for the pod `uid`, so that a container can restart even if the API server is unreachable
     /// by then.
-    pub(crate) fn follow(&self, namespace: &str, uid: &str, names: &Names) {
+    pub(crate) fn follow(&self, namespace: &str, uid: &str, names: &Names, keep: Keep) {
         for name in &names.config_maps {
-            self.watch(Kind::ConfigMap, namespace, name, uid);
+            self.watch(Kind::ConfigMap(keep), namespace, name, uid);
         }
         for name in &names.secrets {
             self.watch(Kind::Secret, namespace, name, uid);
@@ -159,10 +162,14 @@ impl Objects {
         namespace: &str,
         uid: &str,
         names: &Names,
+        keep: Keep,
         timeout: Duration,
     ) -> Result<Sources, ObjectError> {
         let maps = futures::future::join_all(
-            names.config_maps.iter().map(|name| self.get(Kind::ConfigMap, namespace, name, uid, timeout)),
+            names
+                .config_maps
+                .iter()
+                .map(|name| self.get(Kind::ConfigMap(keep), namespace, name, uid, timeout)),
         );
         let secrets = futures::future::join_all(
             names.secrets.iter().map(|name| self.get(Kind::Secret, namespace, name, uid, timeout)),
@@ -171,7 +178,7 @@ impl Objects {
 
         let mut sources = Sources::default();
         for (name, object) in names.config_maps.iter().zip(maps) {
-            let parsed = object?.map(|object| self.parse::<ConfigMap>(Kind::ConfigMap, &object));
+            let parsed = object?.map(|object| self.parse::<ConfigMap>(Kind::ConfigMap(keep), &object));
             sources.config_maps.insert(name.clone(), parsed.transpose()?);
         }
         for (name, object) in names.secrets.iter().zip(secrets) {

@@ -135,7 +135,8 @@ pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Man
         spec.insert("nodeName".to_owned(), json!(node));
     }
     let warnings = (config.validate_pod)(&mut value).map_err(ManifestError::Rejected)?;
-    let mut pod = Pod::from_manifest(&value).map_err(ManifestError::Decode)?;
+    let mut pod =
+        Pod::from_manifest(&value).map_err(|error| ManifestError::Decode(without_position(&error)))?;
     // The names are used in paths.
     if let Some(error) = dns1123_label(&namespace).first().or(dns1123_subdomain(&full).first()) {
         return Err(ManifestError::InvalidName { namespace, name: full, detail: error.to_string() });
@@ -208,6 +209,12 @@ fn check(pod: &Pod) -> Result<(), ManifestError> {
         return Err(ManifestError::ServiceAccount);
     }
     Ok(())
+}
+
+/// Removes the line and column, which are those of the converted manifest and not of the user's file.
+fn without_position(error: &serde_json::Error) -> serde_json::Error {
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    serde::de::Error::custom(error.to_string().trim_end_matches(&position))
 }
 
 /// The mirror of a static pod, to be created in the API.

@@ -36,7 +36,7 @@ use crate::container::env::{self, Names};
 use crate::container::fields::PodFacts;
 use crate::csi::Csi;
 use crate::events::{Recorder, Severity, Subject};
-use crate::objects::{FIRST_READ_TIMEOUT, ObjectError, Objects, REFRESH_TIMEOUT};
+use crate::objects::{FIRST_READ_TIMEOUT, Keep, ObjectError, Objects, REFRESH_TIMEOUT};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::registry::Registry;
@@ -252,8 +252,8 @@ impl VolumeSet {
         volumes.sort_by_key(|volume| plugin_of_files(volume).is_none());
 
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-        self.objects.follow(namespace, uid, &references_of_starts(pod));
-        self.objects.follow(namespace, uid, &references(volumes.iter().copied()));
+        self.objects.follow(namespace, uid, &references_of_starts(pod), Keep::OnDisk);
+        self.objects.follow(namespace, uid, &references(volumes.iter().copied()), Keep::InMemory);
         let plugins = volumes.iter().copied().filter_map(kind::plugin).filter(|plugin| is_in_pod_dir(plugin));
         self.publish(uid, &plugins.collect::<Vec<_>>());
 
@@ -265,7 +265,8 @@ impl VolumeSet {
             let timeout = if written.is_some() { REFRESH_TIMEOUT } else { FIRST_READ_TIMEOUT };
             let timeout = timeout.saturating_sub(began.elapsed());
 
-            let result = match self.objects.fetch(namespace, uid, &references([volume]), timeout).await {
+            let names = references([volume]);
+            let result = match self.objects.fetch(namespace, uid, &names, Keep::InMemory, timeout).await {
                 Ok(sources) => {
                     let name = &volume.name;
                     let cx =

@@ -4,7 +4,7 @@ use crate::container::env::{EnvError, Environment, Names, Sources, environment, 
 use crate::container::services;
 use crate::last_known;
 use crate::node_facts::NodeFacts;
-use crate::objects::{FIRST_READ_TIMEOUT, ObjectError, Objects, REFRESH_TIMEOUT};
+use crate::objects::{FIRST_READ_TIMEOUT, Keep, ObjectError, Objects, REFRESH_TIMEOUT};
 use crate::pod::model::spec_of;
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{Cache, ListOptions, Persistence};
@@ -87,8 +87,8 @@ impl EnvironmentResolver {
         let timeout = if saved.is_some() { REFRESH_TIMEOUT } else { FIRST_READ_TIMEOUT };
         let (services, maps, secrets) = futures::future::join3(
             self.services(namespace, is_static, timeout),
-            self.objects.fetch(namespace, uid, &maps, timeout),
-            self.objects.fetch(namespace, uid, &secrets, timeout),
+            self.objects.fetch(namespace, uid, &maps, Keep::OnDisk, timeout),
+            self.objects.fetch(namespace, uid, &secrets, Keep::InMemory, timeout),
         )
         .await;
 
