@@ -232,7 +232,7 @@ impl Layout {
         self.node().join("last-known")
     }
 
-    /// The DNS checkpoint of release 0.4, until the next start converts it.
+    /// The DNS checkpoint of release 0.4. A start converts and removes it, and a stop writes it for a rollback.
     pub fn dns(&self) -> PathBuf {
         self.data.join("dns.json")
     }

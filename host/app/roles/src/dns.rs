@@ -1,6 +1,5 @@
 //! Chooses the name servers of this node's pods, and starts the built-in DNS server.
 
-use super::Tasks;
 use super::settings::{ClusterSettings, NodeSettings};
 use crate::cidrs::ServiceCidrs;
 use crate::flags::dns::{DnsArgs, NameServers};
@@ -54,17 +53,16 @@ impl ClusterDns {
         std::iter::once(domain).chain(servers.map(|servers| ("cluster-dns".to_owned(), servers)))
     }
 
-    /// Starts the built-in DNS server from the saved objects, unless another server is used.
+    /// Creates the built-in DNS server with the saved objects, unless another server is used.
     ///
     /// # Errors
     /// If the domain is invalid.
-    pub(super) fn start(
+    pub(super) fn server(
         &self,
         settings: &NodeSettings,
         cluster: &ClusterSettings,
         pod_ranges: Vec<ipnet::Ipv4Net>,
         persistence: &Persistence,
-        tasks: &Tasks,
     ) -> Result<Option<Dns>> {
         let Some(listen) = self.own else {
             if self.servers.is_empty() {
@@ -86,11 +84,10 @@ impl ClusterDns {
         let program = std::env::current_exe().context("cannot find this binary")?;
         let dns = dns.with_standby(Standby {
             command: vec![program.into(), "dns-standby".into()],
-            saved_objects: settings.layout.last_known(),
+            saved_objects: settings.layout.dns(),
             token_file: settings.layout.dns_standby(),
             node_socket: settings.layout.image_socket(),
         });
-        tasks.track(dns.clone().run(tasks.cancel.clone()));
         Ok(Some(dns))
     }
 }

@@ -2,6 +2,7 @@
 
 mod migration;
 
+use crate::Tasks;
 use crate::directories::Layout;
 use crate::identity::Identity;
 use nix::mount::{MsFlags, mount};
@@ -16,16 +17,21 @@ use orlop_types::resources::NODES;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Opens the saved objects of the node `name`, whose process stops with `cancel`. Only a worker keeps Secrets, because a
-/// master has its own store. Blocks.
+/// How long a process that stops waits for the disk before its DNS standby takes over.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Opens the saved objects of the node `name`. Only a worker keeps Secrets, because a master has its own store. Blocks.
+///
+/// The token is cancelled after `tasks`, once the standby of any release can find the objects.
 pub(crate) fn open(
     layout: &Layout,
     name: &str,
     keeps_secrets: bool,
-    cancel: CancellationToken,
-) -> Persistence {
+    tasks: &Tasks,
+) -> (Persistence, CancellationToken) {
     let secrets = keeps_secrets.then(|| layout.run().join("last-known")).filter(|directory| {
         let created = create_in_memory(directory).inspect_err(|error| {
             tracing::warn!(path = %directory.display(), %error, "cannot keep Secrets in memory for a restart without a master");
@@ -34,12 +40,36 @@ pub(crate) fn open(
     });
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
 
-    let persistence = Persistence::new(layout.last_known(), secrets, boot.trim(), cancel);
+    let persistence = Persistence::new(layout.last_known(), secrets, boot.trim(), tasks.cancel.clone());
     // A second process fails later in its start, and must not take the files of the first.
-    if layout.ensure_stopped().is_ok() {
-        migration::run(layout, name, &persistence);
+    if layout.ensure_stopped().is_err() {
+        return (persistence, tasks.cancel.clone());
     }
-    persistence
+
+    migration::run(layout, name, &persistence);
+    let handed_over = hand_over_at_stop(layout.clone(), name.to_owned(), persistence.clone(), tasks);
+    (persistence, handed_over)
+}
+
+fn hand_over_at_stop(
+    layout: Layout,
+    name: String,
+    persistence: Persistence,
+    tasks: &Tasks,
+) -> CancellationToken {
+    let handed_over = CancellationToken::new();
+    let guard = handed_over.clone().drop_guard();
+    let cancel = tasks.cancel.clone();
+
+    tasks.track(async move {
+        cancel.cancelled().await;
+        let writing = tokio::task::spawn_blocking(move || migration::hand_over(&layout, &name, &persistence));
+        if let Ok(Ok(Err(error))) = tokio::time::timeout(HANDOVER_TIMEOUT, writing).await {
+            tracing::warn!(%error, "cannot save the objects that release 0.4 needs after a rollback");
+        }
+        drop(guard);
+    });
+    handed_over
 }
 
 /// Creates a private directory on a tmpfs. On most hosts, `/run` is one already.
@@ -64,9 +94,10 @@ pub(crate) fn pod_cidr(persistence: &Persistence, name: &str) -> Option<Ipv4Net>
     orlop_network::pod_cidr(&node).ok()?
 }
 
-/// Returns the objects for a DNS standby, at the path that its node has named. Blocks.
+/// Returns the objects for a DNS standby. The nodes of all releases give it the path [`Layout::dns`]. Blocks.
 pub(crate) fn dns_objects(path: &Path) -> Option<SavedObjects> {
-    if path.is_file() { migration::read_dns(path) } else { SavedObjects::load(&reader(path)) }
+    let layout = Layout::former(path.parent()?);
+    migration::read_dns(path).or_else(|| SavedObjects::load(&reader(&layout.last_known())))
 }
 
 /// Returns the pods that a stopped node has last seen. Blocks.

@@ -97,8 +97,8 @@ impl Machine {
             tracing::warn!("--pod-mtu has no effect, because the container runtime has its own CNI plugin");
         }
 
-        let persistence =
-            last_known::open(layout, &settings.name, role == Role::Worker, tasks.cancel.clone());
+        let (persistence, handed_over) =
+            last_known::open(layout, &settings.name, role == Role::Worker, tasks);
         let mut network =
             layout.network(pod_cidr.or_else(|| last_known::pod_cidr(&persistence, &settings.name)));
         network.max_mtu = settings.args.pod_mtu.map(u32::from);
@@ -132,7 +132,10 @@ impl Machine {
         layout.record_start_or_warn();
 
         // Running pods need DNS even before a master is reachable.
-        let names = dns.start(settings, cluster, cluster_cidrs.current(), &persistence, tasks)?;
+        let names = dns.server(settings, cluster, cluster_cidrs.current(), &persistence)?;
+        if let Some(names) = &names {
+            tasks.track(names.clone().run(handed_over));
+        }
         image_service::serve(
             &layout.image_socket(),
             runtime.clone(),

@@ -16,7 +16,7 @@ use std::net::SocketAddrV4;
 use std::os::fd::{AsFd, AsRawFd};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
@@ -36,7 +36,7 @@ const DRAIN: Duration = Duration::from_secs(3);
 pub struct Standby {
     /// The program and arguments that call [`run_standby`].
     pub command: Vec<OsString>,
-    /// Where the standby finds the saved objects.
+    /// Tells the standby where the saved objects are. After a rollback, the previous release gets this path too.
     pub saved_objects: PathBuf,
     /// The file that holds the token. It need not survive a reboot.
     pub token_file: PathBuf,
@@ -135,6 +135,10 @@ impl Instructions {
             resolv_conf: self.resolv_conf.clone(),
         })
     }
+
+    fn saved_at(&self) -> Option<SystemTime> {
+        fs::metadata(&self.saved_objects).and_then(|file| file.modified()).ok()
+    }
 }
 
 /// Serves on the sockets that are standard output and standard error, until a node runs again or is reset. `load`
@@ -145,9 +149,13 @@ impl Instructions {
 pub async fn run_standby(load: fn(&Path) -> Option<SavedObjects>) -> Result<(), StandbyError> {
     let instructions = Instructions::from_environment().ok_or(StandbyError::Instructions)?;
     let dns = Dns::new(instructions.config().ok_or(StandbyError::Instructions)?)?;
-    if let Some(saved) = load(&instructions.saved_objects) {
-        dns.restore(saved);
-    }
+    let restore = || {
+        if let Some(saved) = load(&instructions.saved_objects) {
+            dns.restore(saved);
+        }
+    };
+    let mut loaded = instructions.saved_at();
+    restore();
     let sockets = inherited_sockets().map_err(StandbyError::Sockets)?;
 
     let watch = async {
@@ -165,6 +173,11 @@ pub async fn run_standby(load: fn(&Path) -> Option<SavedObjects>) -> Result<(), 
                 return End::Dismissed;
             }
 
+            // A node of release 0.4 saves its last changes while the standby starts.
+            let written = instructions.saved_at();
+            if std::mem::replace(&mut loaded, written) != written && written.is_some() {
+                restore();
+            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };

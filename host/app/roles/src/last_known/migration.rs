@@ -1,7 +1,10 @@
 //! Converts the checkpoints of release 0.4, in which the agent, DNS and the pod network each had their own.
 //!
-//! The old files are removed afterwards. After a rollback, 0.4 thus waits for a master instead of using outdated objects,
-//! and the next upgrade converts what it has written meanwhile. A damaged file is skipped, as 0.4 skips it.
+//! The old files are removed afterwards, so that 0.4 never finds outdated objects after a rollback. The next upgrade
+//! converts what it has written meanwhile. A damaged file is skipped, as 0.4 skips it.
+//!
+//! Running pods need DNS and their network during a rollback too. A process that stops cannot know which release starts
+//! next, so it always [hands over](hand_over) those two files.
 
 use crate::directories::Layout;
 use orlop_apimachinery::Object;
@@ -14,6 +17,7 @@ use orlop_types::resources::{CONFIG_MAPS, NODES, PODS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -49,6 +53,9 @@ struct UsedKeys {
 #[derive(Deserialize)]
 struct DnsFile {
     version: u32,
+    /// Whether this release has written the file, which then has nothing new.
+    #[serde(default, rename = "handover")]
+    is_handover: bool,
     #[serde(default)]
     services: Vec<JsonText<'static>>,
     #[serde(default)]
@@ -62,6 +69,9 @@ struct DnsFile {
 struct NetworkFile {
     #[serde(rename = "podCIDR")]
     pod_cidr: String,
+    /// As in [`DnsFile`].
+    #[serde(default, rename = "handover")]
+    is_handover: bool,
 }
 
 impl Record for PodFile {
@@ -83,9 +93,25 @@ fn pods_directory(layout: &Layout) -> PathBuf {
     layout.node().join("checkpoint")
 }
 
+fn network_file(layout: &Layout) -> PathBuf {
+    layout.network_state().join("network.json")
+}
+
 /// Converts and removes the files that exist. Blocks.
 pub(super) fn run(layout: &Layout, node: &str, persistence: &Persistence) {
     let directory = pods_directory(layout);
+    let network = network_file(layout);
+    if let Some(NetworkFile { pod_cidr, is_handover: false }) = NetworkFile::read_file_or_warn(&network) {
+        let own = json!({"metadata": {"name": node}, "spec": {"podCIDR": pod_cidr}});
+        persistence.import(&NODES, &named("", node), Vec::from_iter(object(&own)));
+
+        // 0.4 has run without pods, so those that were saved before a rollback are gone.
+        if !directory.exists() {
+            persistence.import(&PODS, &pods_of(node), Vec::new());
+        }
+    }
+    remove(&network, |path| fs::remove_file(path));
+
     let converted = directory.with_extension("converted");
     if let Some(pods) = read_pods(layout) {
         import_config_maps(&directory, &pods, persistence);
@@ -101,13 +127,39 @@ pub(super) fn run(layout: &Layout, node: &str, persistence: &Persistence) {
         objects.import(persistence);
     }
     remove(&dns, |path| fs::remove_file(path));
+}
 
-    let network = layout.network_state().join("network.json");
-    if let Some(NetworkFile { pod_cidr }) = NetworkFile::read_file_or_warn(&network) {
-        let own = json!({"metadata": {"name": node}, "spec": {"podCIDR": pod_cidr}});
-        persistence.import(&NODES, &named("", node), Vec::from_iter(object(&own)));
+/// Writes what 0.4 needs to serve running pods until a master responds. Blocks.
+pub(super) fn hand_over(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
+    // Nothing was saved, or the data directory is gone.
+    if !layout.last_known().is_dir() {
+        return Ok(());
     }
-    remove(&network, |path| fs::remove_file(path));
+
+    if let Some(objects) = SavedObjects::load(persistence) {
+        write_dns(&layout.dns(), &objects)?;
+    }
+    if let Some(pod_cidr) = super::pod_cidr(persistence, node) {
+        NetworkFile { pod_cidr: pod_cidr.to_string(), is_handover: true }
+            .write_file(&network_file(layout))?;
+    }
+    Ok(())
+}
+
+/// Writes a [`DnsFile`] without parsing the objects.
+fn write_dns(path: &Path, SavedObjects { services, slices, settings }: &SavedObjects) -> io::Result<()> {
+    let mut text = br#"{"version":1,"handover":true"#.to_vec();
+    for (member, objects) in [("services", services), ("slices", slices), ("settings", settings)] {
+        write!(text, r#","{member}":["#)?;
+        for (index, object) in objects.iter().enumerate() {
+            text.extend((index > 0).then_some(b','));
+            text.extend_from_slice(&object.bytes());
+        }
+        text.push(b']');
+    }
+    text.push(b'}');
+
+    orlop_durable::write_unsynced(path, text, orlop_durable::PRIVATE)
 }
 
 fn remove(path: &Path, remove: impl FnOnce(&Path) -> io::Result<()>) {
@@ -156,10 +208,10 @@ fn import_config_maps(directory: &Path, pods: &[Arc<Object>], persistence: &Pers
     }
 }
 
-/// Returns `None` if the file is missing or unusable. The standby of a node of 0.4 reads it during the upgrade. Blocks.
+/// Returns `None` unless 0.4 has written a usable file. Blocks.
 pub(super) fn read_dns(path: &Path) -> Option<SavedObjects> {
     let file = match fs::read(path).and_then(|text| Ok(serde_json::from_slice::<DnsFile>(&text)?)) {
-        Ok(file) => Some(file).filter(|file| file.version == 1)?,
+        Ok(file) => Some(file).filter(|file| file.version == 1 && !file.is_handover)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "ignoring the DNS checkpoint");
@@ -213,14 +265,31 @@ mod tests {
             let persistence = reader(&layout.last_known());
             assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
             assert_eq!(pod_cidr(&persistence, NODE), "10.244.2.0/24".parse().ok());
-            let new = dns_objects(&layout.last_known()).unwrap();
+            let new = dns_objects(&layout.dns()).unwrap();
             assert_eq!((new.services.len(), new.slices.len()), (old.services.len(), old.slices.len()));
         }
         for old in members.into_iter().filter(|path| path.ends_with("checkpoint") || path.ends_with(".json"))
         {
             assert!(!directory.path().join(old).exists(), "{old}");
         }
-        assert!(!layout.network_state().join("network.json").exists());
+        assert!(!network_file(&layout).exists());
+
+        // 0.4 can use the files of a handover, and this release only removes them.
+        let persistence = reader(&layout.last_known());
+        hand_over(&layout, NODE, &persistence).unwrap();
+        let dns: DnsFile = serde_json::from_slice(&fs::read(layout.dns()).unwrap()).unwrap();
+        assert_eq!((dns.services.len(), dns.slices.len()), (old.services.len(), old.slices.len()));
+        let network = NetworkFile::read_file_or_warn(&network_file(&layout)).unwrap();
+        assert_eq!(network.pod_cidr, "10.244.2.0/24");
+
+        run(&layout, NODE, &persistence);
+        assert!(!layout.dns().exists() && !network_file(&layout).exists());
+        assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
+
+        // After a rollback, 0.4 has run without pods.
+        write(&network_file(&layout), r#"{"version":1,"podCIDR":"10.244.2.0/24"}"#);
+        run(&layout, NODE, &persistence);
+        assert!(orlop_node::last_known::pods(&persistence, NODE).is_empty());
     }
 
     #[test]
@@ -240,7 +309,7 @@ mod tests {
             write(&pods.join(format!("{uid}/pod.json")), text);
         }
         write(&layout.dns(), r#"{"version":1,"services":{}}"#);
-        write(&layout.network_state().join("network.json"), "");
+        write(&network_file(&layout), "");
 
         let persistence = reader(&layout.last_known());
         run(&layout, NODE, &persistence);
