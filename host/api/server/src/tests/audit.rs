@@ -1,10 +1,10 @@
 //! The content of the audit log.
 
-use orlop_types::resources;
 use super::*;
 use crate::{AuditConfig, AuditLogLimits};
-use orlop_apimachinery::{UserInfo};
+use orlop_apimachinery::UserInfo;
 use orlop_client::ResourceRef;
+use orlop_types::resources;
 use std::path::Path;
 
 const POLICY: &str = "

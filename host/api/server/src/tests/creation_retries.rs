@@ -1,12 +1,12 @@
 //! A creation is retried if its generated name or its allocated address is taken.
 
-use orlop_types::resources;
 use super::holding_store::Holding;
 use super::*;
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
 use orlop_client::{ResourceRef, WriteOptions};
 use orlop_store::Op;
+use orlop_types::resources;
 use tokio::sync::{Notify, mpsc};
 
 /// Reports the name of each object that has `generateName`, and holds its request until it is told to continue.

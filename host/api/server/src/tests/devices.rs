@@ -1,11 +1,11 @@
 //! ResourceClaims: exclusive allocation, the permissions for their status, and quotas.
 
-use orlop_types::resources;
 use super::quota::{limit, settle, used};
 use super::*;
 use futures::future::join_all;
-use orlop_apimachinery::{UserInfo};
+use orlop_apimachinery::UserInfo;
 use orlop_client::{PatchType, ResourceRef, WriteOptions};
+use orlop_types::resources;
 
 const CLAIMS: &str = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims";
 const MERGE: &str = "merge-patch+json";

@@ -1,6 +1,5 @@
 //! The in-process API has the same objects, pipeline and errors as HTTPS.
 
-use orlop_types::resources;
 use super::*;
 use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
@@ -8,7 +7,7 @@ use orlop_client::admission::{Admission, AdmissionRequest, Operation, Verdict};
 use orlop_client::{
     DeleteOptions, Informer, ListOptions, PatchType, ResourceRef, WatchEvent, WatchOptions, WriteOptions,
 };
-
+use orlop_types::resources;
 
 fn body(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
@@ -55,7 +54,7 @@ fn an_informer_receives_changes() {
     run(async {
         let f = start().await;
         let client = f.server.loopback(UserInfo::master("test"));
-        let informer = Informer::new(client, CONFIG_MAPS.clone(), ListOptions::default());
+        let informer = Informer::new(client, resources::CONFIG_MAPS.clone(), ListOptions::default());
         let (cache, task) = informer.start(f.cancel.clone());
         tokio::task::spawn_local(task);
         assert!(cache.synced().await);
@@ -85,7 +84,7 @@ struct Labels;
 #[async_trait::async_trait]
 impl Admission for Labels {
     fn handles(&self, _operation: Operation, gvr: &Gvr, _subresource: &str) -> bool {
-        *gvr == CONFIG_MAPS
+        *gvr == resources::CONFIG_MAPS
     }
 
     async fn mutate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {

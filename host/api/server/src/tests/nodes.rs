@@ -1,7 +1,7 @@
 //! What a node's credentials can read and claim.
 
-use orlop_types::resources;
 use super::*;
+use orlop_types::resources;
 
 const NODES: &str = "/api/v1/nodes";
 const AGENT: [(&str, &str); 1] = [("user-agent", "orlop-agent/0.5.0")];

@@ -1,9 +1,9 @@
 //! Quotas with concurrent writers on several masters.
 
-use orlop_types::resources;
 use super::*;
 use futures::future::join_all;
 use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use orlop_types::resources;
 
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 

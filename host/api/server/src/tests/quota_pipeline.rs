@@ -1,12 +1,12 @@
 //! Concurrent writes to a namespace with a quota, on a store that holds back their transactions.
 
-use orlop_types::resources;
 use super::holding_store::{Held, Holding};
 use super::quota::{limit, used};
 use super::*;
 use futures::future::join_all;
-use orlop_apimachinery::{UserInfo};
+use orlop_apimachinery::UserInfo;
 use orlop_client::{ResourceRef, WriteOptions};
+use orlop_types::resources;
 use tokio::sync::mpsc;
 
 /// The quota's number of pods.

@@ -1,8 +1,8 @@
 //! RBAC: access through roles and bindings, and escalation prevention.
 
-use orlop_types::resources;
 use super::*;
 use orlop_apimachinery::UserInfo;
+use orlop_types::resources;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
@@ -398,7 +398,7 @@ fn an_update_that_creates_needs_the_create_permission() {
 
 #[test]
 fn a_role_binding_does_not_cover_cluster_scoped_objects_in_process() {
-    use orlop_apimachinery::{UserInfo};
+    use orlop_apimachinery::UserInfo;
     use orlop_client::ResourceRef;
 
     run(async {

@@ -1,7 +1,7 @@
 //! The IPs and ports of Services, and the objects of a new cluster.
 
-use orlop_types::resources;
 use super::*;
+use orlop_types::resources;
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 

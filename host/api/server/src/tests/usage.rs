@@ -1,7 +1,7 @@
 //! The resource usage of nodes and pods, as the nodes report it.
 
-use orlop_types::resources;
 use super::*;
+use orlop_types::resources;
 
 /// The response of the mock node.
 pub(super) const SUMMARY: &str = r#"{

@@ -1,7 +1,7 @@
 //! Watches: ordering, starting points, bookmarks, selectors and termination.
 
-use orlop_types::resources;
 use super::*;
+use orlop_types::resources;
 
 #[test]
 fn a_watch_continues_from_a_list() {
