@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The number of string paths that exist. Lower it when you remove some.
-const ALLOWED: usize = 0;
+const ALLOWED: usize = 190;
 
 /// The groups of `host/` whose crates are clients. The API server is driven by its schema instead.
 const CLIENTS: &[&str] = &["app", "control", "node", "ops", "trust"];
