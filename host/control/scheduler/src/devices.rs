@@ -7,7 +7,8 @@ mod supply;
 pub(crate) use accounting::{ByResource, ClaimId, DeviceRequests, WHOLE};
 
 use crate::action::Key;
-use crate::pod::{PodFacts, Uid, add_computed};
+use crate::pod::{PodFacts, Uid};
+use crate::surroundings::add_computed;
 use accounting::{Accounts, Counts};
 use orlop_apimachinery::Object;
 use orlop_devices::Classes;

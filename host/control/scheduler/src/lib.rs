@@ -18,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 pub mod action;
+mod amounts;
 pub mod batch;
 pub mod class;
 pub mod columns;
@@ -38,6 +39,7 @@ pub mod objects;
 mod placement;
 pub mod plan;
 pub mod pod;
+mod pod_view;
 mod preemption;
 pub mod profile;
 pub mod profile_spec;

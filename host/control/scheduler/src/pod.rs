@@ -2,8 +2,8 @@
 
 pub(crate) mod life;
 pub(crate) mod relations;
-pub(crate) mod view;
 
+use crate::pod_view::PodView;
 use crate::projection::{HostPort, ResourceClaimRef, add_claims, computed, host_ports, resource_claims};
 use crate::resources::Requests;
 use crate::table::{Footprint, NodeTable};
@@ -13,7 +13,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use view::PodView;
 
 /// Plugins hold the host IPs of all pods. A pod whose IPs are longer than this in total occupies its ports on every IP.
 const MAX_HOST_IP_BYTES: usize = 512;
@@ -47,13 +46,6 @@ pub struct PodFacts {
     /// `status.nominatedNodeName`
     pub nominated: Option<Arc<str>>,
     pub(crate) resource_claims: Vec<ResourceClaimRef>,
-}
-
-/// Adds fields that depend on other objects to the `computed` fields of a pod.
-pub(crate) fn add_computed(pod: &mut Value, fields: impl IntoIterator<Item = (&'static str, Value)>) {
-    if let Some(Value::Object(computed)) = pod.get_mut("computed") {
-        computed.extend(fields.into_iter().map(|(name, value)| (name.to_owned(), value)));
-    }
 }
 
 /// The condition PodScheduled as the API server has it.

@@ -6,7 +6,7 @@ mod claims;
 
 pub(crate) use claims::{ResourceClaimRef, add_claims, resource_claims};
 
-use crate::pod::view::Spec;
+use crate::pod_view::Spec;
 use crate::resources::{DEFAULT_MEMORY, DEFAULT_MILLI_CPU, Requests};
 use orlop_apimachinery::raw;
 use serde_json::{Map, Value, json};

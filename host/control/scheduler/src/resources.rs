@@ -4,29 +4,17 @@
 //! During an in-place resize, a pod counts with the maximum of its desired, allocated and actual resources; the desired
 //! ones are ignored if the resize is infeasible. Source: `component-helpers/resource` of Kubernetes v1.36.
 
-use crate::pod::view::{Container, ContainerStatus, PodView};
-use orlop_apimachinery::Quantity;
+pub use crate::amounts::{AmountList, Amounts, amount};
+
+use crate::pod_view::{Container, ContainerStatus, PodView};
 use orlop_apimachinery::resources::{Amount, CPU, MEMORY, aggregate, is_pod_level};
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 /// The milli-CPU that scoring assumes for a container without a request.
 pub const DEFAULT_MILLI_CPU: i64 = 100;
 /// The bytes of memory that scoring assumes for a container without a request.
 pub const DEFAULT_MEMORY: i64 = 200 * 1024 * 1024;
-
-/// Amounts by resource name: milli-CPU for `cpu`, otherwise units. Unset resources have no entry.
-pub type Amounts = BTreeMap<String, i64>;
-
-/// Parses a quantity as an integer, rounded up, with `cpu` in thousandths.
-///
-/// Returns `None` for an invalid quantity, and saturates on overflow.
-#[must_use]
-pub fn amount(resource: &str, quantity: &Value) -> Option<i64> {
-    let quantity = Quantity::from_value(quantity)?;
-    Some(if resource == CPU { quantity.milli_value() } else { quantity.value() })
-}
 
 /// What a pod requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -125,21 +113,6 @@ fn pod_level(PodView { spec, status, .. }: &PodView<'_>, infeasible: bool) -> Am
         requests.raise(&list);
     }
     requests
-}
-
-/// A resource list in a view. Invalid quantities are skipped.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(from = "BTreeMap<String, Value>")]
-pub struct AmountList(pub Amounts);
-
-impl From<BTreeMap<String, Value>> for AmountList {
-    fn from(list: BTreeMap<String, Value>) -> Self {
-        Self(
-            list.into_iter()
-                .filter_map(|(name, quantity)| amount(&name, &quantity).map(|it| (name, it)))
-                .collect(),
-        )
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! [`Affected`] describes the pods that a change affects, so that only those are parsed again.
 
 use crate::decode::decode_or_warn;
-use crate::pod::add_computed;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_types::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use orlop_types::{kind, nullable, resources};
@@ -338,6 +337,13 @@ fn replace(map: &mut HashMap<String, Value>, key: &str, value: Option<Value>) ->
     match value {
         Some(value) => map.insert(key.to_owned(), value),
         None => map.remove(key),
+    }
+}
+
+/// Adds fields that depend on other objects to the `computed` fields of a pod.
+pub(crate) fn add_computed(pod: &mut Value, fields: impl IntoIterator<Item = (&'static str, Value)>) {
+    if let Some(Value::Object(computed)) = pod.get_mut("computed") {
+        computed.extend(fields.into_iter().map(|(name, value)| (name.to_owned(), value)));
     }
 }
 

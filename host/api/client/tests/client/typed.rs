@@ -55,7 +55,7 @@ async fn a_modification_starts_again_after_a_conflict_and_keeps_unknown_fields()
 
     let increment = |map: ConfigMap| {
         if count(&map) == 1 {
-            put(&server, "a", &json!({"count": "10"}));
+            server.modify(&CONFIG_MAPS, "lab", "a", |other| other["data"]["count"] = json!("10")).unwrap();
         }
         Some(json!({"data": {"count": (count(&map) + 1).to_string()}}))
     };

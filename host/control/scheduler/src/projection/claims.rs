@@ -3,7 +3,7 @@
 //! The pod's name and UID are included only if a claim is generated for this pod, so pods that share claims or have
 //! none stay in one class.
 
-use crate::pod::view::{PodView, ResourceClaim, Volume};
+use crate::pod_view::{PodView, ResourceClaim, Volume};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;

@@ -5,6 +5,8 @@ use std::path::Path;
 
 /// From the bottom up. The modules of one layer do not use each other.
 const LAYERS: &[&[&str]] = &[
+    &["amounts", "decode"],
+    &["pod_view"],
     &["columns", "metrics", "resources", "surroundings"],
     &["framework", "projection"],
     &["isolation"],

@@ -2,7 +2,7 @@
 //!
 //! Plugins choose any fields, so a pod is parsed as JSON first. The view borrows from that.
 
-use crate::resources::AmountList;
+use crate::amounts::AmountList;
 use orlop_types::nullable;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
