@@ -1,6 +1,6 @@
 //! Turns the JSON of an object into a type.
 
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -105,6 +105,16 @@ impl Decode for Arc<Object> {
             Object::from_value(manifest).map_err(|orlop_apimachinery::ObjectError::Malformed(it)| it)?;
         Ok(Self::new(object))
     }
+}
+
+/// Decodes one of many objects. An unreadable one is logged and left out, so that it does not stop the work on the others.
+#[must_use]
+pub fn decode_or_warn<K: Decode>(object: &Object) -> Option<K> {
+    K::decode(object).inspect_err(warn).ok()
+}
+
+fn warn(error: &DecodeError) {
+    tracing::warn!(error = %ErrorChain(error), "ignoring an unreadable object");
 }
 
 /// Implements [`Kind`] for a type that implements `Deserialize`, as in `kind!(PodPlacement, PODS)`.

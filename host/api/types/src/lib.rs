@@ -39,7 +39,7 @@ pub use k8s_openapi::apimachinery::pkg::api::resource::Quantity as QuantityText;
 pub use k8s_openapi::apimachinery::pkg::apis::meta;
 pub use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 pub use k8s_openapi::kube_aggregator::pkg::apis::apiregistration;
-pub use kind::{Decode, DecodeError, Kind};
+pub use kind::{Decode, DecodeError, Kind, decode_or_warn};
 pub use kubernetes::{HasSpec, HasStatus};
 pub use metadata::HasMetadata;
 

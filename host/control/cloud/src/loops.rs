@@ -19,13 +19,12 @@ use crate::provider::{Cloud, Incomplete, Provider};
 use crate::run::Options;
 use crate::session::IsLeader;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::write::Reference;
 use orlop_client::{Api, DynamicApi, EventRecorder, EventSource, Occurrence, RateLimits, WorkQueue};
 use orlop_types::core::v1::Namespace;
 use orlop_types::orlop::NodeGroup;
 use orlop_types::resources::PLUGINS;
-use orlop_types::{Decode, HasMetadata, Kind};
+use orlop_types::{HasMetadata, Kind};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::HashMap;
@@ -113,13 +112,6 @@ fn pause(times: u32, failed: bool) -> Duration {
     let mut growing =
         pauses.without_max_times().without_max_delay().build().take_while(|pause| *pause < longest);
     growing.nth(times as usize).unwrap_or(longest)
-}
-
-/// Decodes a cached object. One that is unreadable is left out, so that it does not stop the work on the others.
-fn decoded<K: Kind>(object: &Object) -> Option<K> {
-    K::decode(object)
-        .inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "ignoring an object"))
-        .ok()
 }
 
 /// Returns what an Event about the object refers to.

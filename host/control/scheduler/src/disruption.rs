@@ -1,12 +1,11 @@
 //! PodDisruptionBudgets, as used by preemption and rebalancing.
 
 use crate::action::Key;
-use crate::decode::decode_or_warn;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::selector::Selector;
 use orlop_types::meta::v1::LabelSelector;
 use orlop_types::resources::POD_DISRUPTION_BUDGETS;
-use orlop_types::{kind, nullable, rules};
+use orlop_types::{decode_or_warn, kind, nullable, rules};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, HashMap, HashSet};

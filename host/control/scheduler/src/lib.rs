@@ -25,7 +25,6 @@ pub mod columns;
 pub mod config;
 mod cycle;
 pub mod decisions;
-mod decode;
 pub mod devices;
 mod disruption;
 pub mod engine;

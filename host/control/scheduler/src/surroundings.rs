@@ -3,10 +3,9 @@
 //!
 //! [`Affected`] describes the pods that a change affects, so that only those are parsed again.
 
-use crate::decode::decode_or_warn;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_types::meta::v1::{LabelSelector, LabelSelectorRequirement};
-use orlop_types::{kind, nullable, resources};
+use orlop_types::{decode_or_warn, kind, nullable, resources};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};

@@ -3,14 +3,14 @@
 use crate::Key;
 use crate::network_policy::{AccessCache, NetworkPolicies};
 use crate::pool::Endpoint;
-use crate::views::{SliceView, decode_or_log};
+use crate::views::SliceView;
 use arc_swap::ArcSwap;
 use orlop_apimachinery::ErrorChain;
 use orlop_client::ServiceCaches;
 use orlop_types::core::v1::{Service, ServicePort};
 use orlop_types::discovery::v1::EndpointConditions;
 use orlop_types::prelude::*;
-use orlop_types::{DecodeError, IntOrString};
+use orlop_types::{DecodeError, IntOrString, decode_or_warn};
 use serde_json::json;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ pub(crate) enum BackendError {
 
 /// Returns the readable EndpointSlices of a Service.
 pub(crate) fn slices_of(caches: &ServiceCaches, namespace: &str, name: &str) -> Vec<SliceView> {
-    caches.slices_of(namespace, name).iter().filter_map(|slice| decode_or_log(slice)).collect()
+    caches.slices_of(namespace, name).iter().filter_map(|slice| decode_or_warn(slice)).collect()
 }
 
 /// One port of a Service.

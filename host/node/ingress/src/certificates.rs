@@ -1,10 +1,10 @@
 //! TLS certificates loaded from Secrets.
 
 use crate::secrets::Content;
-use crate::views::decode_or_log;
 use arc_swap::ArcSwapOption;
 use orlop_apimachinery::Object;
 use orlop_types::core::v1::Secret;
+use orlop_types::decode_or_warn;
 use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -36,7 +36,7 @@ enum CertificateError {
 }
 
 fn read(secret: &Object) -> Result<CertifiedKey, CertificateError> {
-    let secret: Secret = decode_or_log(secret).ok_or(CertificateError::Unreadable)?;
+    let secret: Secret = decode_or_warn(secret).ok_or(CertificateError::Unreadable)?;
     let data = secret.data.unwrap_or_default();
     let [chain, key] = ["tls.crt", "tls.key"].map(|name| {
         let pem = data.get(name).map_or(&[][..], |bytes| &bytes.0);

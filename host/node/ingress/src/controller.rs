@@ -18,12 +18,13 @@ use crate::secrets::Secrets;
 use crate::server::{self, OpenPort, Served};
 use crate::settings::{CLASS, LOAD_BALANCER_SERVICE, Settings};
 use crate::table::Table;
-use crate::views::{NodeReport, decode_or_log};
+use crate::views::NodeReport;
 use crate::watches::{Watcher, Watches};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::ingress_status::IngressStatus;
 use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource, ServiceCaches, ServiceSubscriber};
 use orlop_types::core::v1::Service;
+use orlop_types::decode_or_warn;
 use orlop_types::networking::v1::IngressLoadBalancerIngress;
 use orlop_types::prelude::*;
 use parking_lot::Mutex;
@@ -308,7 +309,7 @@ impl Controller<'_> {
     fn front(&self) -> Service {
         let service =
             self.backends.lock().caches.services.get(LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1);
-        service.and_then(|service| decode_or_log(&service)).unwrap_or_default()
+        service.and_then(|service| decode_or_warn(&service)).unwrap_or_default()
     }
 
     /// Returns whether nothing is left to write.

@@ -1,11 +1,10 @@
 //! Reads the host ports of pods, and of the templates of workloads.
 
-use crate::views::decode_or_log;
 use orlop_apimachinery::Object;
 use orlop_types::core::v1::ContainerPort;
 use orlop_types::pods::PodPhase;
 use orlop_types::resources::PODS;
-use orlop_types::{kind, nullable};
+use orlop_types::{decode_or_warn, kind, nullable};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::net::IpAddr;
@@ -83,7 +82,7 @@ fn host_ports(spec: &PodSpec) -> Vec<(u16, Option<IpAddr>)> {
 }
 
 pub(crate) fn pod_ports(pod: &Object) -> Vec<PodPort> {
-    let Some(PodView { spec, status }) = decode_or_log(pod) else { return Vec::new() };
+    let Some(PodView { spec, status }) = decode_or_warn(pod) else { return Vec::new() };
     if status.start_time.is_none() || status.phase.is_finished() {
         return Vec::new();
     }

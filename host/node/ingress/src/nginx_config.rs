@@ -4,11 +4,11 @@
 //! the IngressClass `orlop` while the ConfigMap exists. The copy stays until the operator removes it.
 
 use crate::routes::snippet_restricts;
-use crate::views::decode_or_log;
 use crate::watches::Watcher;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::Cache;
 use orlop_types::core::v1::ConfigMap;
+use orlop_types::decode_or_warn;
 use orlop_types::kind;
 use orlop_types::rbac::v1::Subject;
 use orlop_types::resources::{CLUSTER_ROLE_BINDINGS, CONFIG_MAPS};
@@ -76,7 +76,7 @@ kind!(BindingView, CLUSTER_ROLE_BINDINGS);
 /// Argo CD and `helm template` do not annotate the class, but the chart binds its ServiceAccount.
 fn bound_namespace(class: &Object, bindings: &[Arc<Object>]) -> Option<String> {
     let mut own = bindings.iter().filter(|it| is_of_chart(it) && it.label(INSTANCE) == class.label(INSTANCE));
-    own.find_map(|binding| decode_or_log::<BindingView>(binding)?.subjects?.into_iter().next()?.namespace)
+    own.find_map(|binding| decode_or_warn::<BindingView>(binding)?.subjects?.into_iter().next()?.namespace)
 }
 
 fn sources(classes: &[Arc<Object>], bindings: &[Arc<Object>]) -> BTreeMap<String, Source> {
@@ -105,7 +105,7 @@ impl Source {
         }
 
         // If it is unreadable, the recorded restrictions stay.
-        let map: ConfigMap = decode_or_log(maps.first()?)?;
+        let map: ConfigMap = decode_or_warn(maps.first()?)?;
         let entries = map.data.iter().flatten();
         let restricting = entries
             .filter_map(|(key, value)| Some((key.clone(), restriction(key, value.trim())?.to_owned())));

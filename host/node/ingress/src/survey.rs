@@ -7,12 +7,13 @@ use crate::report::Findings;
 use crate::routes::Builder;
 use crate::settings::{CLASS, Settings};
 use crate::table::Table;
-use crate::views::{NodeReport, decode_or_log};
+use crate::views::NodeReport;
 use crate::watches::{GatewayApi, Watcher, Watches};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::text;
 use orlop_client::{ApiClient, Cache, Delta, ServiceCaches, ServiceInformers, ServiceSubscriber};
 use orlop_types::core::v1::Service;
+use orlop_types::decode_or_warn;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -52,7 +53,7 @@ fn describe(route: &Object) -> String {
 impl RouteBackend {
     fn of(route: &Object, (namespace, name): Key, backend: &Backend, caches: &ServiceCaches) -> Self {
         let slices = slices_of(caches, &namespace, &name);
-        let service = caches.services.get(&namespace, &name).and_then(|it| decode_or_log::<Service>(&it));
+        let service = caches.services.get(&namespace, &name).and_then(|it| decode_or_warn::<Service>(&it));
         let spec = service.and_then(|it| it.spec).unwrap_or_default();
         let port =
             spec.ports.iter().flatten().find(|port| port.name.as_deref().unwrap_or_default() == backend.name);

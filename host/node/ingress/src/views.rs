@@ -1,12 +1,12 @@
 //! The fields of Kubernetes' kinds that the controller reads. Those of Gateway API are in [`crate::gateway_api`].
 
-use orlop_apimachinery::{ErrorChain, Object};
+use orlop_apimachinery::Object;
 use orlop_client::ingress_status::{self, IngressStatus};
 use orlop_types::core::v1::NodeAddress;
 use orlop_types::discovery::v1::{EndpointConditions, EndpointPort};
 use orlop_types::networking::v1::{HTTPIngressPath, IngressRule, IngressSpec, IngressTLS};
 use orlop_types::resources::{ENDPOINT_SLICES, INGRESS_CLASSES, INGRESSES, NODES};
-use orlop_types::{Decode, DecodeError, kind, nullable};
+use orlop_types::{Decode, decode_or_warn, kind, nullable};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
@@ -18,18 +18,9 @@ pub(crate) type Decoded<K> = (Arc<Object>, K);
 
 pub(crate) type Annotations = BTreeMap<String, String>;
 
-fn log_unreadable(error: &DecodeError) {
-    tracing::warn!(error = %ErrorChain(error), "the ingress controller ignores an object");
-}
-
-/// Decodes an object, or logs why that fails.
-pub(crate) fn decode_or_log<K: Decode>(object: &Object) -> Option<K> {
-    K::decode(object).inspect_err(log_unreadable).ok()
-}
-
 /// Decodes objects. An unreadable one is logged and left out.
 pub(crate) fn decode_all<K: Decode>(objects: &[Arc<Object>]) -> Vec<Decoded<K>> {
-    objects.iter().filter_map(|it| Some((it.clone(), decode_or_log(it)?))).collect()
+    objects.iter().filter_map(|it| Some((it.clone(), decode_or_warn(it)?))).collect()
 }
 
 /// The part of `metadata` that an [`Object`] has not parsed already.
@@ -175,7 +166,7 @@ pub(crate) struct NodeReport {
 impl NodeReport {
     /// An unreadable Node counts as one that has not reported yet, so it gets no traffic.
     pub(crate) fn of(node: &Object) -> Self {
-        let Some(NodeView { status }) = decode_or_log(node) else { return Self::default() };
+        let Some(NodeView { status }) = decode_or_warn(node) else { return Self::default() };
 
         let internal = status.addresses.iter().find(|it| it.type_ == "InternalIP");
         let kubelet_version = status.node_info.kubelet_version;

@@ -31,14 +31,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cached::Cached;
 use http::{HeaderMap, Method, Response};
-use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason, Status, UserInfo};
+use orlop_apimachinery::{ErrorChain, Gvr, Reason, Status, UserInfo};
 use orlop_apiserver::{ApiServer, PageRequest, Pages};
 use orlop_client::authorization::Attributes;
 use orlop_client::{ApiClient, ApiError};
 use orlop_responses::queues::ClusterCapacity;
 use orlop_responses::sessions::User;
 use orlop_scheduler::Decisions;
-use orlop_types::Decode;
 use orlop_types::resources::BATCH_QUEUES;
 use queues::nodes::NodeSizes;
 use queues::usage::Accounts;
@@ -146,13 +145,6 @@ impl UserRequest<'_> {
         self.may(Attributes { verb: "list", group, version, resource, namespace, ..Attributes::default() })
             .await
     }
-}
-
-/// Decodes an object, or logs why that fails, so that the rest of the page is still made.
-fn readable<K: Decode>(object: &Object) -> Option<K> {
-    K::decode(object)
-        .inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "leaving out an unreadable object"))
-        .ok()
 }
 
 fn to_json(response: impl Serialize) -> Result<Value, Status> {

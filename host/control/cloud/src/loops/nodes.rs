@@ -1,7 +1,7 @@
 //! Maps Nodes to instances: provider IDs, labels, and stopped or deleted instances.
 
 use super::watches::INDEX;
-use super::{Key, Loops, RESYNC, Requeue, decoded, reference};
+use super::{Key, Loops, RESYNC, Requeue, reference};
 use crate::provider::{Incomplete, Machine, State};
 use orlop_client::{DeleteOptions, Patch};
 use orlop_plugin::manifest::cloud::Feature;
@@ -9,7 +9,7 @@ use orlop_types::core::v1::{NodeAddress, NodeCondition, NodeSpec, Taint};
 use orlop_types::meta::v1::ObjectMeta;
 use orlop_types::prelude::*;
 use orlop_types::resources::NODES;
-use orlop_types::{kind, nullable};
+use orlop_types::{decode_or_warn, kind, nullable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
@@ -106,7 +106,7 @@ impl Loops {
     pub(super) fn own_nodes(&self) -> impl Iterator<Item = Node> {
         let all = self.caches.nodes.by_index(INDEX, self.name());
         all.into_iter()
-            .filter_map(|node| decoded::<Node>(&node))
+            .filter_map(|node| decode_or_warn::<Node>(&node))
             .filter(|node| !node.provider_id().is_empty())
     }
 
@@ -117,7 +117,7 @@ impl Loops {
 
         let mut again = RESYNC;
         let mut stop = None;
-        for node in self.caches.nodes.list().iter().filter_map(|node| decoded::<Node>(node)) {
+        for node in self.caches.nodes.list().iter().filter_map(|node| decode_or_warn::<Node>(node)) {
             let id = node.provider_id();
             let is_own = node.cloud() == self.name();
             let found = if id.is_empty() { by_name.get(node.name()) } else { by_id.get(id) };

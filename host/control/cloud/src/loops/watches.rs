@@ -2,7 +2,7 @@
 
 use super::nodes::{CLOUD_LABEL, Node};
 use super::routes::Route;
-use super::{Key, decoded, volumes};
+use super::{Key, volumes};
 use crate::SYSTEM;
 use crate::provider::Cloud;
 use crate::run::Options;
@@ -11,6 +11,7 @@ use orlop_client::{Cache, Delta, Informer, ListOptions, WorkQueue};
 use orlop_plugin::manifest::cloud::Feature;
 use orlop_types::Kind;
 use orlop_types::core::v1::{PersistentVolume, PersistentVolumeClaim, Service};
+use orlop_types::decode_or_warn;
 use orlop_types::orlop::Instance;
 use orlop_types::prelude::*;
 use orlop_types::resources::{
@@ -53,7 +54,7 @@ fn desired_state_changed(delta: &Delta) -> bool {
 }
 
 fn latest<K: Kind>(delta: &Delta) -> Option<K> {
-    decoded(delta.latest()?)
+    decode_or_warn(delta.latest()?)
 }
 
 fn is_balanced(service: &Service) -> bool {
@@ -106,7 +107,7 @@ impl Watcher<'_> {
     }
 
     fn instances(&self, cloud: String) -> Cache {
-        let node_name = |instance: &Object| decoded::<Instance>(instance)?.status.node_name;
+        let node_name = |instance: &Object| decode_or_warn::<Instance>(instance)?.status.node_name;
         self.watch(&INSTANCES, node_name, move |queue, delta| {
             if desired_state_changed(delta)
                 && let Some(instance) = latest::<Instance>(delta).filter(|it| it.spec.cloud == cloud)
@@ -119,8 +120,8 @@ impl Watcher<'_> {
     fn nodes(&self, instances: Cache) -> Cache {
         let cloud = |node: &Object| node.label(CLOUD_LABEL).map(str::to_owned);
         self.watch(&NODES, cloud, move |queue, delta| {
-            let old = delta.old.as_deref().and_then(decoded::<Node>);
-            let new = delta.new.as_deref().and_then(decoded::<Node>);
+            let old = delta.old.as_deref().and_then(decode_or_warn::<Node>);
+            let new = delta.new.as_deref().and_then(decode_or_warn::<Node>);
             let differs = |is_same: fn(&Node, &Node) -> bool| match (&old, &new) {
                 (Some(old), Some(new)) => !is_same(old, new),
                 _ => true,
@@ -168,7 +169,7 @@ impl Watcher<'_> {
             }
         });
 
-        let balanced = |service: &Object| is_balanced(&decoded(service)?).then(String::new);
+        let balanced = |service: &Object| is_balanced(&decode_or_warn(service)?).then(String::new);
         self.watch(&SERVICES, balanced, move |queue, delta| {
             if desired_state_changed(delta)
                 && let Some(service) = latest::<Service>(delta)

@@ -8,7 +8,6 @@ use super::groups::{Group, Groups};
 use super::queues::Queues;
 use super::resources::Resources;
 use super::state::Jobs;
-use crate::decode::decode_or_warn;
 use crate::devices::WHOLE;
 use crate::placement::Placer;
 use crate::pod::Uid;
@@ -17,7 +16,7 @@ use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::{Amounts, Capacity, Changes};
 use orlop_types::core::v1::{NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm};
 use orlop_types::resources::PODS;
-use orlop_types::{kind, nullable};
+use orlop_types::{decode_or_warn, kind, nullable};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

@@ -3,10 +3,10 @@
 use super::SECOND;
 use super::effects::{Effects, Timer};
 use crate::action::{Key, Publication};
-use crate::decode::decode_or_warn;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobStatus, QueuedJob};
+use orlop_types::decode_or_warn;
 
 /// How long the results of a job's last pods may take to arrive, and its owner to replace them.
 const SETTLE_TIME: Time = 2 * SECOND;

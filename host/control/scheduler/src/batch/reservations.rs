@@ -2,13 +2,13 @@
 
 use super::NEVER;
 use crate::class::put_bit;
-use crate::decode::decode_or_warn;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::{GroupId, Time};
 use orlop_apimachinery::selector::Selector;
 use orlop_batch::AdvanceReservation;
+use orlop_types::decode_or_warn;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The capacity that is kept for a waiting group.

@@ -5,7 +5,6 @@
 use super::dependencies::Dependencies;
 use super::queues::Block;
 use super::status::timestamp;
-use crate::decode::decode_or_warn;
 use crate::pod::life::{Condition, Conditions, TimeText};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
@@ -17,7 +16,7 @@ use orlop_batch::{
     JobProgress, Outcome, PodCounts, RESTART_COUNT_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION,
 };
 use orlop_types::resources::JOBS;
-use orlop_types::{ConditionStatus, kind, nullable};
+use orlop_types::{ConditionStatus, decode_or_warn, kind, nullable};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};

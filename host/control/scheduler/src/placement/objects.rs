@@ -1,13 +1,13 @@
 //! Applies the changes of nodes, and of the other objects that affect pods.
 
 use super::{Placer, State};
-use crate::decode::decode_or_warn;
 use crate::framework::EventSet;
 use crate::pod::Uid;
 use crate::profile::Profile;
 use crate::surroundings::{Affected, Surrounding};
 use crate::table::NodeFacts;
 use orlop_apimachinery::Object;
+use orlop_types::decode_or_warn;
 use std::collections::BTreeMap;
 
 impl Placer {

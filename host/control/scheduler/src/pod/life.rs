@@ -1,12 +1,11 @@
 //! What a pod's object says about its start and its end. Preemption and the batch queue read it when they need it.
 
-use crate::decode::decode_or_warn;
 use jiff::Timestamp;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_types::pods::PodPhase;
 use orlop_types::resources::PODS;
-use orlop_types::{ConditionStatus, kind, nullable};
+use orlop_types::{ConditionStatus, decode_or_warn, kind, nullable};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -1,10 +1,10 @@
 //! Polls the resource usage of nodes from `metrics.k8s.io` while a plugin reads it.
 
 use super::inbox::Inbox;
-use crate::decode::decode_or_warn;
 use crate::table::NodeUsage;
 use orlop_apimachinery::Object;
 use orlop_client::{Api, ApiClient};
+use orlop_types::decode_or_warn;
 use orlop_types::metrics::NodeMetrics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// From the bottom up. The modules of one layer do not use each other.
 const LAYERS: &[&[&str]] = &[
-    &["amounts", "decode"],
+    &["amounts"],
     &["pod_view"],
     &["columns", "metrics", "resources", "surroundings"],
     &["framework", "projection"],

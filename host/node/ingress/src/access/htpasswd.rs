@@ -2,13 +2,13 @@
 
 use super::crypt::{Hash, sha256};
 use crate::secrets::Content;
-use crate::views::decode_or_log;
 use arc_swap::ArcSwapOption;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use http::HeaderValue;
 use orlop_apimachinery::Object;
 use orlop_types::core::v1::Secret;
+use orlop_types::decode_or_warn;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -102,7 +102,7 @@ pub(crate) struct Passwords {
 impl Content for Passwords {
     fn update(&self, secret: Option<&Object>) {
         // An unreadable Secret has no users, so nobody is authenticated.
-        let secret = secret.and_then(decode_or_log::<Secret>);
+        let secret = secret.and_then(decode_or_warn::<Secret>);
         let entries = secret.iter().flat_map(|secret| secret.data.iter().flatten());
         let data: HashMap<_, _> =
             entries.map(|(key, value)| (key.as_str(), String::from_utf8_lossy(&value.0))).collect();

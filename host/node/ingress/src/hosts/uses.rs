@@ -4,9 +4,10 @@ use super::{Api, CLAIMED_HOSTS, GUEST_PREFIX, Names, REFUSED_PREFIX, SHARE_HOSTS
 use crate::gateway_api::{FromNamespaces, Gateway, GatewayClass, HttpRoute, RouteRule};
 use crate::routes::{allows, attachment_hosts, gateway_of, is_canary, names_listener, www_alias};
 use crate::settings::CONTROLLER;
-use crate::views::{ClassView, Decoded, IngressView, decode_all, decode_or_log};
+use crate::views::{ClassView, Decoded, IngressView, decode_all};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, ApiError, DynamicApi};
+use orlop_types::decode_or_warn;
 use orlop_types::networking::v1::HTTPIngressPath;
 use orlop_types::resources::{
     GATEWAY_CLASSES, GATEWAYS, HTTP_ROUTES, INGRESS_CLASSES, INGRESSES, NAMESPACES,
@@ -86,7 +87,7 @@ impl RoutingObjects {
     /// Returns the Ingresses of our classes, and the others, oldest first.
     pub(crate) fn partition_ingresses(&self) -> [Vec<Decoded<IngressView>>; 2] {
         let (ours, others): (Vec<_>, Vec<_>) = self.ingress_classes.iter().partition(|class| {
-            decode_or_log(class).is_some_and(|it: ClassView| it.spec.controller == CONTROLLER)
+            decode_or_warn(class).is_some_and(|it: ClassView| it.spec.controller == CONTROLLER)
         });
         let is_default = others.is_empty()
             || ours.iter().any(|class| {

@@ -3,12 +3,12 @@
 use super::explanation::sentence;
 use super::scheduling;
 use crate::queues::{Advice, Job, Queue, QueueTree, advise};
-use crate::readable;
 use jiff::Timestamp;
 use orlop_batch::{JOB_LABEL, reason};
 use orlop_client::{Api, ApiClient};
 use orlop_responses::explanation::{Explanation, PodState};
 use orlop_types::core::v1::Pod;
+use orlop_types::decode_or_warn;
 use orlop_types::prelude::*;
 
 pub(super) async fn add(client: &dyn ApiClient, pod: &Pod, explanation: &mut Explanation) {
@@ -21,9 +21,9 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Pod, explanation: &mut Exp
 
     // The user may lack the permission for either.
     let job = Api::<Job>::namespaced(client, pod.namespace()).undecoded().get(name).await;
-    let job = job.ok().and_then(|job| readable(&job));
+    let job = job.ok().and_then(|job| decode_or_warn(&job));
     let queues = Api::<Queue>::all(client).undecoded().list().await;
-    let tree = QueueTree::new(queues.iter().flatten().filter_map(|queue| readable(queue)));
+    let tree = QueueTree::new(queues.iter().flatten().filter_map(|queue| decode_or_warn(queue)));
 
     if !has_ended {
         explain(pod, job.as_ref(), &tree, Timestamp::now(), explanation);

@@ -1,12 +1,13 @@
 //! Queries other masters, with this master's credentials.
 
-use crate::{Options, UserRequest, readable, status, unavailable};
+use crate::{Options, UserRequest, status, unavailable};
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::Status;
 use orlop_client::{Api, HttpsClient, HttpsConfig, ServerAddress};
 use orlop_responses::decisions::PodDecisions;
 use orlop_types::core::v1::{EndpointAddress, Endpoints};
+use orlop_types::decode_or_warn;
 use rustls::pki_types::ServerName;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn addresses(user_request: &UserRequest<'_>) -> Vec<ServerAddress> {
     let client = user_request.own_client();
     let found = Api::<Endpoints>::namespaced(&*client, "default").undecoded().get("kubernetes").await;
-    let endpoints = found.ok().and_then(|object| readable::<Endpoints>(&object));
+    let endpoints = found.ok().and_then(|object| decode_or_warn::<Endpoints>(&object));
     let Some(subset) = endpoints.and_then(|it| it.subsets?.into_iter().next()) else { return Vec::new() };
 
     let port = subset.ports.iter().flatten().next().and_then(|it| u16::try_from(it.port).ok());

@@ -3,13 +3,12 @@
 //! Everything is read as the user. An object that cannot be read is left out.
 
 use super::explanation::sentence;
-use crate::readable;
 use orlop_client::{Api, ApiClient, ListOptions};
 use orlop_responses::explanation::{Explanation, PodState, RelatedEvent};
 use orlop_types::core::v1::{Node, PersistentVolumeClaim, Pod, Taint, Volume};
 use orlop_types::prelude::*;
 use orlop_types::resources::EVENTS;
-use orlop_types::{HasMetadata, kind, nullable, rules};
+use orlop_types::{HasMetadata, decode_or_warn, kind, nullable, rules};
 use serde::Deserialize;
 
 const MAX_EVENTS: usize = 5;
@@ -92,7 +91,7 @@ async fn events(
 
     let mut events = Vec::new();
     for stored in listed {
-        let Some(event) = readable(&stored).filter(&is_relevant) else { continue };
+        let Some(event) = decode_or_warn(&stored).filter(&is_relevant) else { continue };
         let time = event.series.last_observed_time.or(event.last_timestamp).or(event.event_time);
         events.push(RelatedEvent {
             object: format!("{kind}/{}", object.name()),

@@ -2,12 +2,13 @@
 
 use super::list;
 use crate::views::{NodeOffer, PodDemand};
-use crate::{internal, readable, status};
+use crate::{internal, status};
 use orlop_apimachinery::{Object, Status, resources};
 use orlop_client::ApiClient;
 use orlop_device_report::{Report, Snapshot};
 use orlop_responses::devices::{Device, DeviceState};
 use orlop_responses::queues::ClusterCapacity;
+use orlop_types::decode_or_warn;
 use orlop_types::resource::v1::DeviceClass;
 use orlop_types::resources::{BATCH_QUEUES, DEVICE_CLASSES, NODES, PODS};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,12 +51,12 @@ pub(crate) async fn read(client: Arc<dyn ApiClient>) -> Result<ClusterCapacity, 
 }
 
 fn is_available(node: &Object) -> bool {
-    readable::<NodeOffer>(node).is_some_and(|node| node.is_available())
+    decode_or_warn::<NodeOffer>(node).is_some_and(|node| node.is_available())
 }
 
 /// Returns the resource as which queues count the devices of a DeviceClass.
 fn resource_name(class: &Object) -> String {
-    let extended = readable::<DeviceClass>(class).and_then(|class| class.spec.extended_resource_name);
+    let extended = decode_or_warn::<DeviceClass>(class).and_then(|class| class.spec.extended_resource_name);
     extended.unwrap_or_else(|| format!("deviceclass.resource.kubernetes.io/{}", class.name()))
 }
 
@@ -63,7 +64,7 @@ impl Nodes {
     pub(super) fn new(nodes: &[Arc<Object>]) -> Self {
         let mut all = BTreeMap::from([(String::new(), BTreeMap::new())]);
         for node in nodes {
-            let Some(offer) = readable::<NodeOffer>(node) else { continue };
+            let Some(offer) = decode_or_warn::<NodeOffer>(node) else { continue };
 
             let amounts = all.entry(node.name().to_owned()).or_default();
             for (name, quantity) in offer.allocatable() {
@@ -77,7 +78,7 @@ impl Nodes {
     }
 
     pub(super) fn subtract_requests(&mut self, pods: &[Arc<Object>]) {
-        for PodDemand { spec } in pods.iter().filter_map(|pod| readable(pod)) {
+        for PodDemand { spec } in pods.iter().filter_map(|pod| decode_or_warn(pod)) {
             let Some(node) = self.0.get_mut(&spec.node_name) else { continue };
 
             for (name, request) in spec.requests() {

@@ -6,7 +6,7 @@
 use super::capacity::{Nodes, PLACED_PODS};
 use super::list;
 use crate::views::NodeOffer;
-use crate::{UserRequest, internal, readable, status};
+use crate::{UserRequest, internal, status};
 use orlop_apimachinery::{Object, Selector, Status};
 use orlop_batch::JOB_LABEL;
 use orlop_client::ApiClient;
@@ -14,6 +14,7 @@ use orlop_client::authorization::Attributes;
 use orlop_device_report::{Report, Snapshot};
 use orlop_responses::devices::DeviceState;
 use orlop_responses::queues::QueueNode;
+use orlop_types::decode_or_warn;
 use orlop_types::resources::{BATCH_QUEUES, DEVICE_CLASSES, NODES, PODS};
 use std::sync::Arc;
 
@@ -90,7 +91,7 @@ fn describe(node: &Object, amounts: &Nodes) -> QueueNode {
         name: node.name().to_owned(),
         hostname: node.label("kubernetes.io/hostname").unwrap_or(node.name()).to_owned(),
         is_selected: false,
-        is_schedulable: readable::<NodeOffer>(node)
+        is_schedulable: decode_or_warn::<NodeOffer>(node)
             .is_some_and(|offer| offer.is_available() && !offer.is_tainted()),
         total: amounts.of(node.name()).map(|(name, amount)| (name.clone(), whole(amount.total))).collect(),
         free: amounts.of(node.name()).map(|(name, amount)| (name.clone(), whole(amount.free))).collect(),

@@ -2,12 +2,13 @@
 //! of the queue. The size of this response does not depend on the number of jobs.
 
 use super::{ACTIVE_JOBS, Job, QueueTree, advise, list};
-use crate::{UserRequest, internal, readable};
+use crate::{UserRequest, internal};
 use jiff::Timestamp;
 use orlop_apimachinery::{Object, Reason, Status};
 use orlop_batch::{AdvanceReservation, JobPhase, Window};
 use orlop_client::Api;
 use orlop_responses::queues::{QueuePlan, SelectedJob, UpcomingReservation};
+use orlop_types::decode_or_warn;
 use orlop_types::resources::{ADVANCE_RESERVATIONS, BATCH_QUEUES, QUEUED_JOBS};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,10 +56,10 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<QueuePlan, 
     };
 
     let build = move || {
-        let tree = QueueTree::new(queues.iter().filter_map(|queue| readable(queue)));
-        let jobs: Vec<Job> = jobs.iter().filter_map(|job| readable(job)).collect();
+        let tree = QueueTree::new(queues.iter().filter_map(|queue| decode_or_warn(queue)));
+        let jobs: Vec<Job> = jobs.iter().filter_map(|job| decode_or_warn(job)).collect();
         let now = Timestamp::now();
-        let selected = selected.and_then(|job| readable::<Job>(&job));
+        let selected = selected.and_then(|job| decode_or_warn::<Job>(&job));
         QueuePlan {
             selected: selected.map(|job| SelectedJob { advice: advise(&job, &tree, now), job }),
             reservations: upcoming(&reservations, now),
@@ -129,7 +130,7 @@ fn timeline(jobs: &[&Job], selected: Option<&Job>) -> Vec<Job> {
 /// Returns the advance reservations that begin first, with their windows that have not ended.
 pub(super) fn upcoming(reservations: &[Arc<Object>], now: Timestamp) -> Vec<UpcomingReservation> {
     let with_windows = |object: &Arc<Object>| {
-        let spec = readable::<AdvanceReservation>(object)?.spec;
+        let spec = decode_or_warn::<AdvanceReservation>(object)?.spec;
         let mut windows: Vec<Window> = spec.windows.into_iter().filter(|window| window.end > now).collect();
         windows.sort_by_key(|window| window.start);
         windows.truncate(MAX_WINDOWS);

@@ -3,7 +3,7 @@
 //! Invariant: of other users' usage, a response has only the total of each budget that the user shares with them.
 
 use super::{QueueTree, budgets, list};
-use crate::{UserRequest, internal, readable, status};
+use crate::{UserRequest, internal, status};
 use jiff::Timestamp;
 use orlop_apimachinery::{Object, Status};
 use orlop_batch::{QUEUE_LABEL, QueueUsage, UsageRecord};
@@ -11,6 +11,7 @@ use orlop_client::{Api, ApiClient};
 use orlop_responses::queues::{BudgetUse, OwnUsage};
 use orlop_types::Decode;
 use orlop_types::core::v1::Namespace;
+use orlop_types::decode_or_warn;
 use orlop_types::resources::{BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,7 +90,7 @@ impl Accounts {
 fn parse<T: Decode>(objects: &[Arc<Object>]) -> Result<Vec<T>, Status> {
     // The parser's message could quote another user's record.
     let parse = |object: &Arc<Object>| {
-        readable(object)
+        decode_or_warn(object)
             .ok_or_else(|| internal(format!("cannot parse the BatchQueue or QueueUsage {}", object.name())))
     };
     objects.iter().map(parse).collect()
