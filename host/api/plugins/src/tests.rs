@@ -1,4 +1,4 @@
-//! Tests that stored objects are readable, whoever wrote them.
+//! Tests that stored objects are readable, also those of other releases and those with invalid settings.
 
 use super::*;
 use orlop_types::prelude::*;

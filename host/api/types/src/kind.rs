@@ -4,7 +4,7 @@ use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// An object does not match the type of its kind. Not retryable: whoever wrote the object must correct it.
+/// An object does not match the type of its kind. Not retryable until the object is corrected.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read {resource} {}", qualified(namespace, name))]
 pub struct DecodeError {

@@ -52,7 +52,7 @@ macro_rules! optional_fields {
     )+};
 }
 
-// Each kind adds seconds to the build, so only those that a client reads are listed.
+// Each kind makes the build longer, so the large kinds that no client reads are left out.
 kinds! {
     admissionregistration::v1::ValidatingAdmissionPolicyBinding: VALIDATING_ADMISSION_POLICY_BINDINGS,
     apiregistration::v1::APIService: API_SERVICES,
