@@ -24,6 +24,7 @@ use crate::api::{ApiClient, ListOptions};
 use client::{Mode, PersistentClient};
 use collection::{Collections, Selection};
 use orlop_apimachinery::{Gvr, Object};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -72,11 +73,14 @@ impl Persistence {
         self.collections.get_or_create(&Selection::of_list(gvr, options))?.last_known()
     }
 
-    /// Makes these objects the last known ones until an informer has listed them. They are never replayed. Blocks.
-    pub fn import(&self, gvr: &Gvr, options: &ListOptions, objects: Vec<Arc<Object>>) {
-        if let Some(collection) = self.collections.get_or_create(&Selection::of_list(gvr, options)) {
-            collection.import(objects);
-        }
+    /// Makes these objects the last known ones, unless an informer has listed newer ones. They are never replayed. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// If neither these objects nor the newer ones are on disk. This process knows them all the same.
+    pub fn import(&self, gvr: &Gvr, options: &ListOptions, objects: Vec<Arc<Object>>) -> io::Result<()> {
+        let collection = self.collections.get_or_create(&Selection::of_list(gvr, options));
+        collection.map_or(Ok(()), |collection| collection.import(objects))
     }
 
     /// Makes all saved changes survive a power cut. Blocks.

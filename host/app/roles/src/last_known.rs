@@ -22,6 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How long a process that stops waits for the disk before its DNS standby takes over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause between attempts to convert the checkpoints of release 0.4.
+const MIGRATION_PAUSE: Duration = Duration::from_secs(10);
 
 /// Opens the saved objects of the node `name`. Only a worker keeps Secrets, because a master has its own store. Blocks.
 ///
@@ -46,9 +48,30 @@ pub(crate) fn open(
         return (persistence, tasks.cancel.clone());
     }
 
-    migration::run(layout, name, &persistence);
+    if let Err(error) = migration::run(layout, name, &persistence) {
+        tracing::warn!(%error, "cannot convert the checkpoints of release 0.4; retrying");
+        tasks.track(retry_migration(
+            layout.clone(),
+            name.to_owned(),
+            persistence.clone(),
+            tasks.cancel.clone(),
+        ));
+    }
+
     let handed_over = hand_over_at_stop(layout.clone(), name.to_owned(), persistence.clone(), tasks);
     (persistence, handed_over)
+}
+
+/// Removes the old files as soon as the disk has their objects or newer ones. The next start would prefer them otherwise.
+async fn retry_migration(layout: Layout, name: String, persistence: Persistence, cancel: CancellationToken) {
+    while cancel.run_until_cancelled(tokio::time::sleep(MIGRATION_PAUSE)).await.is_some() {
+        let (layout, name, persistence) = (layout.clone(), name.clone(), persistence.clone());
+        let attempt = tokio::task::spawn_blocking(move || migration::run(&layout, &name, &persistence));
+
+        if matches!(attempt.await, Ok(Ok(()))) {
+            return;
+        }
+    }
 }
 
 fn hand_over_at_stop(

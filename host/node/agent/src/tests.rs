@@ -70,7 +70,7 @@ impl Cluster {
         let cancel = CancellationToken::new();
         let persistence = self.persistence(cancel.clone());
         // In a real node, the shared informers save them.
-        persistence.import(&SERVICES, &ListOptions::default(), self.api.peek_all(&SERVICES));
+        persistence.import(&SERVICES, &ListOptions::default(), self.api.peek_all(&SERVICES)).unwrap();
 
         let node = Node::new(self.config.clone(), self.client(), Arc::new(self.runtime.clone()))
             .with_persistence(persistence);

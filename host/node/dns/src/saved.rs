@@ -3,6 +3,7 @@
 use orlop_apimachinery::Object;
 use orlop_client::{ListOptions, Persistence};
 use orlop_types::resources::{CONFIG_MAPS, ENDPOINT_SLICES, SERVICES};
+use std::io;
 use std::sync::Arc;
 
 /// The objects that a node has last seen. They may be outdated, which is better than no DNS.
@@ -29,10 +30,16 @@ impl SavedObjects {
     }
 
     /// Makes [`Self::load`] return these objects. Blocks.
-    pub fn import(self, persistence: &Persistence) {
+    ///
+    /// # Errors
+    ///
+    /// If some of them are only in memory.
+    pub fn import(self, persistence: &Persistence) -> io::Result<()> {
         let all = ListOptions::default();
-        persistence.import(&SERVICES, &all, self.services);
-        persistence.import(&ENDPOINT_SLICES, &all, self.slices);
-        persistence.import(&CONFIG_MAPS, &crate::settings_selector(), self.settings);
+        let services = persistence.import(&SERVICES, &all, self.services);
+        let slices = persistence.import(&ENDPOINT_SLICES, &all, self.slices);
+        let settings = persistence.import(&CONFIG_MAPS, &crate::settings_selector(), self.settings);
+
+        services.and(slices).and(settings)
     }
 }

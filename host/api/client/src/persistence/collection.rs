@@ -202,13 +202,18 @@ impl Collection {
         state.imported.clone().or_else(|| paths.find_map(|path| if_usable(path, log::read_last_known(path))))
     }
 
-    pub(super) fn import(&self, objects: Vec<Arc<Object>>) {
-        let Some(path) = &self.older_path else { return };
+    pub(super) fn import(&self, objects: Vec<Arc<Object>>) -> io::Result<()> {
+        let Some(path) = &self.older_path else { return Ok(()) };
         let mut state = self.state.lock();
-        if let Err(error) = Log::create(path, &self.boot, Guarantee::LastKnown, objects.iter()) {
-            tracing::warn!(path = %path.display(), %error, "cannot save objects for a restart without a master");
-            state.imported = Some(objects);
+
+        // A master has sent newer objects.
+        if state.objects.is_some() {
+            return if state.log.is_some() { Ok(()) } else { self.try_write_snapshot(&mut state) };
         }
+
+        let created = Log::create(path, &self.boot, Guarantee::LastKnown, objects.iter());
+        state.imported = created.is_err().then_some(objects);
+        created.map(drop)
     }
 
     /// Forgets the objects unless a watch keeps them current.
@@ -221,20 +226,22 @@ impl Collection {
     }
 
     fn write_snapshot(&self, state: &mut State) {
-        let Some(objects) = &state.objects else { return };
-        let created = match &self.older_path {
-            Some(path) if !self.is_replayed.load(Ordering::SeqCst) => self.create_older_log(path, objects),
-            _ => self.create_current_log(objects),
+        if let Err(error) = self.try_write_snapshot(state) {
+            self.fail(state, &error);
+        }
+    }
+
+    fn try_write_snapshot(&self, state: &mut State) -> io::Result<()> {
+        let Some(objects) = &state.objects else { return Ok(()) };
+        let log = match &self.older_path {
+            Some(path) if !self.is_replayed.load(Ordering::SeqCst) => self.create_older_log(path, objects)?,
+            _ => self.create_current_log(objects)?,
         };
 
-        match created {
-            Ok(log) => {
-                state.log = Some(log);
-                state.failed_at = None;
-                state.imported = None;
-            }
-            Err(error) => self.fail(state, &error),
-        }
+        state.log = Some(log);
+        state.failed_at = None;
+        state.imported = None;
+        Ok(())
     }
 
     fn create_current_log(&self, objects: &Objects) -> io::Result<Log> {

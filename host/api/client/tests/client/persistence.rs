@@ -302,7 +302,8 @@ async fn imported_and_merely_saved_objects_are_never_replayed() {
     let directory = tempfile::tempdir().unwrap();
     let mut process = Process::start(&api, directory.path());
     let old = Object::from_value(&json!({"metadata": {"name": "old", "namespace": "shop"}})).unwrap();
-    process.persistence.import(&SERVICES, &ListOptions::default(), vec![Arc::new(old)]);
+    let old = vec![Arc::new(old)];
+    process.persistence.import(&SERVICES, &ListOptions::default(), old.clone()).unwrap();
     assert_eq!(last_known(directory.path()).unwrap(), ["old"]);
     assert_eq!(replayed(directory.path(), "first boot").await, None);
 
@@ -314,6 +315,8 @@ async fn imported_and_merely_saved_objects_are_never_replayed() {
     put(&api, &SERVICES, "web");
     has(&services, &["web"]).await;
 
+    // A late import does not replace what a master has sent.
+    process.persistence.import(&SERVICES, &ListOptions::default(), old).unwrap();
     process.persistence.sync();
     assert_eq!(last_known(directory.path()).unwrap(), ["web"]);
     assert_eq!(replayed(directory.path(), "first boot").await, None);

@@ -97,36 +97,43 @@ fn network_file(layout: &Layout) -> PathBuf {
     layout.network_state().join("network.json")
 }
 
-/// Converts and removes the files that exist. Blocks.
-pub(super) fn run(layout: &Layout, node: &str, persistence: &Persistence) {
+/// Converts the files that exist, and removes them. Blocks.
+///
+/// If the disk does not take all objects, this process has them in memory, and the files stay for another attempt.
+pub(super) fn run(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
+    let network = import_network(layout, node, persistence);
+    let pods = import_pods(layout, node, persistence);
+    let dns = read_dns(&layout.dns()).map_or(Ok(()), |objects| objects.import(persistence));
+    network.and(pods).and(dns)?;
+
+    // This file goes first, because without the pods' directory it says that there are no pods.
+    remove(&network_file(layout), |path| fs::remove_file(path));
+
+    // If the removal is interrupted, the rest must not be taken for all pods.
     let directory = pods_directory(layout);
-    let network = network_file(layout);
-    if let Some(NetworkFile { pod_cidr, is_handover: false }) = NetworkFile::read_file_or_warn(&network) {
-        let own = json!({"metadata": {"name": node}, "spec": {"podCIDR": pod_cidr}});
-        persistence.import(&NODES, &named("", node), Vec::from_iter(object(&own)));
-
-        // 0.4 has run without pods, so those that were saved before a rollback are gone.
-        if !directory.exists() {
-            persistence.import(&PODS, &pods_of(node), Vec::new());
-        }
-    }
-    remove(&network, |path| fs::remove_file(path));
-
     let converted = directory.with_extension("converted");
-    if let Some(pods) = read_pods(layout) {
-        import_config_maps(&directory, &pods, persistence);
-        persistence.import(&PODS, &pods_of(node), pods);
-
-        // If the removal is interrupted, the rest must not be taken for all pods.
-        remove(&directory, |path| fs::rename(path, &converted));
-    }
+    remove(&directory, |path| fs::rename(path, &converted));
     remove(&converted, |path| fs::remove_dir_all(path));
 
-    let dns = layout.dns();
-    if let Some(objects) = read_dns(&dns) {
-        objects.import(persistence);
-    }
-    remove(&dns, |path| fs::remove_file(path));
+    remove(&layout.dns(), |path| fs::remove_file(path));
+    Ok(())
+}
+
+fn import_network(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
+    let Some(pod_cidr) = read_pod_cidr(layout) else { return Ok(()) };
+
+    let own = json!({"metadata": {"name": node}, "spec": {"podCIDR": pod_cidr}});
+    persistence.import(&NODES, &named("", node), Vec::from_iter(object(&own)))
+}
+
+fn import_pods(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
+    // If 0.4 has run without pods, those that were saved before a rollback are gone.
+    let directory = pods_directory(layout);
+    let has_no_pods = !directory.exists() && read_pod_cidr(layout).is_some();
+    let Some(pods) = read_pods(layout).or_else(|| has_no_pods.then(Vec::new)) else { return Ok(()) };
+
+    let config_maps = import_config_maps(&directory, &pods, persistence);
+    persistence.import(&PODS, &pods_of(node), pods).and(config_maps)
 }
 
 /// Writes what 0.4 needs to serve running pods until a master responds. Blocks.
@@ -174,6 +181,12 @@ fn object(value: &Value) -> Option<Arc<Object>> {
     Object::from_value(value).ok().map(Arc::new)
 }
 
+/// Returns `None` unless 0.4 has written a usable file.
+fn read_pod_cidr(layout: &Layout) -> Option<String> {
+    let file = NetworkFile::read_file_or_warn(&network_file(layout))?;
+    (!file.is_handover).then_some(file.pod_cidr)
+}
+
 /// Returns `None` if there is no checkpoint of pods. Blocks.
 pub(super) fn read_pods(layout: &Layout) -> Option<Vec<Arc<Object>>> {
     let pods = fs::read_dir(pods_directory(layout)).ok()?.flatten().filter_map(|directory| {
@@ -184,7 +197,7 @@ pub(super) fn read_pods(layout: &Layout) -> Option<Vec<Arc<Object>>> {
 }
 
 /// Imports each ConfigMap with the keys that any container uses.
-fn import_config_maps(directory: &Path, pods: &[Arc<Object>], persistence: &Persistence) {
+fn import_config_maps(directory: &Path, pods: &[Arc<Object>], persistence: &Persistence) -> io::Result<()> {
     let mut config_maps = BTreeMap::<_, Option<UsedKeys>>::new();
     for pod in pods {
         let files = fs::read_dir(directory.join(pod.uid())).into_iter().flatten().flatten();
@@ -200,12 +213,15 @@ fn import_config_maps(directory: &Path, pods: &[Arc<Object>], persistence: &Pers
         }
     }
 
+    let mut saved = Ok(());
     for ((namespace, name), used) in config_maps {
         let config_map = used.and_then(|UsedKeys { data }| {
             object(&json!({"metadata": {"namespace": namespace, "name": name}, "data": data}))
         });
-        persistence.import(&CONFIG_MAPS, &named(namespace, &name), Vec::from_iter(config_map));
+        let imported = persistence.import(&CONFIG_MAPS, &named(namespace, &name), Vec::from_iter(config_map));
+        saved = saved.and(imported);
     }
+    saved
 }
 
 /// Returns `None` unless 0.4 has written a usable file. Blocks.
@@ -246,21 +262,55 @@ mod tests {
         fs::write(path, text).unwrap();
     }
 
-    #[test]
-    fn the_checkpoints_of_a_worker_of_0_4_are_converted_and_removed() {
-        let directory = tempfile::tempdir().unwrap();
+    fn worker_of_0_4(directory: &Path) -> Layout {
         let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fixtures/data/b2a961a0.tar.gz");
         let members =
             ["worker/node/checkpoint", "worker/node/last-known", "worker/network", "worker/dns.json"];
         let mut tar = Command::new("tar");
-        tar.args(["--no-same-owner", "-xzf", archive, "-C"]).arg(directory.path()).args(members);
+        tar.args(["--no-same-owner", "-xzf", archive, "-C"]).arg(directory).args(members);
         assert!(tar.status().unwrap().success());
-        let layout = Layout::former(&directory.path().join("worker"));
+
+        Layout::former(&directory.join("worker"))
+    }
+
+    fn old_files_exist(layout: &Layout) -> [bool; 3] {
+        [pods_directory(layout), layout.dns(), network_file(layout)].map(|path| path.exists())
+    }
+
+    #[test]
+    fn the_checkpoints_stay_until_their_objects_are_on_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = worker_of_0_4(directory.path());
+        let has_everything = |persistence: &Persistence| {
+            assert_eq!(orlop_node::last_known::pods(persistence, NODE).len(), 1);
+            assert!(pod_cidr(persistence, NODE).is_some() && SavedObjects::load(persistence).is_some());
+        };
+
+        // Nothing can be written below a file.
+        fs::remove_dir_all(layout.last_known()).unwrap();
+        fs::write(layout.last_known(), "").unwrap();
+        for _start in 0..2 {
+            let persistence = reader(&layout.last_known());
+            assert!(run(&layout, NODE, &persistence).is_err());
+            has_everything(&persistence);
+            assert_eq!(old_files_exist(&layout), [true; 3]);
+        }
+
+        fs::remove_file(layout.last_known()).unwrap();
+        run(&layout, NODE, &reader(&layout.last_known())).unwrap();
+        has_everything(&reader(&layout.last_known()));
+        assert_eq!(old_files_exist(&layout), [false; 3]);
+    }
+
+    #[test]
+    fn the_checkpoints_of_a_worker_of_0_4_are_converted_and_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = worker_of_0_4(directory.path());
         assert_eq!(last_known_pods(&layout).len(), 1);
         let old = dns_objects(&layout.dns()).unwrap();
 
         for _start in 0..2 {
-            run(&layout, NODE, &reader(&layout.last_known()));
+            run(&layout, NODE, &reader(&layout.last_known())).unwrap();
 
             let persistence = reader(&layout.last_known());
             assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
@@ -268,11 +318,7 @@ mod tests {
             let new = dns_objects(&layout.dns()).unwrap();
             assert_eq!((new.services.len(), new.slices.len()), (old.services.len(), old.slices.len()));
         }
-        for old in members.into_iter().filter(|path| path.ends_with("checkpoint") || path.ends_with(".json"))
-        {
-            assert!(!directory.path().join(old).exists(), "{old}");
-        }
-        assert!(!network_file(&layout).exists());
+        assert_eq!(old_files_exist(&layout), [false; 3]);
 
         // 0.4 can use the files of a handover, and this release only removes them.
         let persistence = reader(&layout.last_known());
@@ -282,13 +328,13 @@ mod tests {
         let network = NetworkFile::read_file_or_warn(&network_file(&layout)).unwrap();
         assert_eq!(network.pod_cidr, "10.244.2.0/24");
 
-        run(&layout, NODE, &persistence);
+        run(&layout, NODE, &persistence).unwrap();
         assert!(!layout.dns().exists() && !network_file(&layout).exists());
         assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
 
         // After a rollback, 0.4 has run without pods.
         write(&network_file(&layout), r#"{"version":1,"podCIDR":"10.244.2.0/24"}"#);
-        run(&layout, NODE, &persistence);
+        run(&layout, NODE, &persistence).unwrap();
         assert!(orlop_node::last_known::pods(&persistence, NODE).is_empty());
     }
 
@@ -312,7 +358,7 @@ mod tests {
         write(&network_file(&layout), "");
 
         let persistence = reader(&layout.last_known());
-        run(&layout, NODE, &persistence);
+        run(&layout, NODE, &persistence).unwrap();
 
         let config_map = |name| persistence.last_known(&CONFIG_MAPS, &named("shop", name));
         assert_eq!(config_map("m").unwrap()[0].to_value()["data"], json!({"x": "1", "y": "1"}));
