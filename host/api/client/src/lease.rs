@@ -409,9 +409,3 @@ impl Observed {
         lease
     }
 }
-
-/// Returns the current time as `meta/v1.MicroTime`.
-#[must_use]
-pub fn micro_time() -> String {
-    format!("{:.6}", jiff::Timestamp::now())
-}

@@ -15,6 +15,7 @@
 //!
 //! A master's refusal is never replaced by saved objects. Secrets are saved only in memory, so a reboot loses them.
 
+mod backlog;
 mod client;
 mod collection;
 mod log;

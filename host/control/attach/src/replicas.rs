@@ -3,13 +3,13 @@
 use jiff::{SignedDuration, Timestamp};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::lease::apiserver::{ADDRESS, NODE_NAME};
-use orlop_client::lease::micro_time;
 use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, DynamicApi, ListOptions};
 use orlop_plugin::Digest;
 use orlop_plugin_api::{Plugin, labels};
 use orlop_plugin_set::object::is_unmodified_builtin;
 use orlop_types::DecodeError;
 use orlop_types::coordination::v1::Lease;
+use orlop_types::meta::v1::MicroTime;
 use orlop_types::prelude::*;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -130,7 +130,7 @@ impl Membership {
             "spec": {
                 "holderIdentity": self.replica.name,
                 "leaseDurationSeconds": LEASE_DURATION.as_secs(),
-                "renewTime": micro_time(),
+                "renewTime": MicroTime(Timestamp::now()),
             },
         });
 

@@ -1,6 +1,7 @@
 //! The client that saves what informers receive, and replays it during an outage.
 
 use super::Persistence;
+use super::backlog::Update;
 use super::collection::{Collection, Selection};
 use super::recorder::{blocking, record, save};
 use crate::api::{
@@ -165,7 +166,7 @@ impl ApiClient for PersistentClient {
             let events = Vec::from_iter(list.items.iter().cloned().map(WatchEvent::Added));
             let keep_after =
                 (collection.recorders.load(Ordering::SeqCst) > 0).then_some(list.resource_version);
-            save(&collection, move |collection| collection.replace(&events, keep_after)).await?;
+            save(&collection, Update::Replace { events, keep_after }).await?;
         }
         Ok(list)
     }

@@ -4,6 +4,7 @@
 //! may lack changes. A log that misses a change is renamed first, because old objects would replace newer rules in the
 //! kernel. If the disk refuses that too, a marker in memory lasts as long as those rules.
 
+use super::backlog::{Backlog, Update};
 use super::log::{self, Change, Guarantee, Key, Log, key};
 use crate::api::{ListOptions, WatchEvent};
 use orlop_apimachinery::{Gvr, Object};
@@ -70,8 +71,6 @@ struct Version {
 
 type Objects = BTreeMap<Key, Version>;
 
-type Work = Box<dyn FnOnce(&Collection) + Send>;
-
 #[derive(Default)]
 struct State {
     /// `None` until a master has listed the objects.
@@ -92,8 +91,8 @@ pub(super) struct Collection {
     outdated_marker: Option<PathBuf>,
     boot: Arc<str>,
     state: Mutex<State>,
-    /// The work that waits for the disk. `Some` while a thread performs it.
-    backlog: Mutex<Option<Vec<Work>>>,
+    /// `Some` while a thread writes updates.
+    backlog: Mutex<Option<Backlog>>,
     /// Whether a watch was requested since the last sweep.
     is_requested: AtomicBool,
     /// Whether a replaying client has watched these objects, so that the log must be current.
@@ -128,11 +127,11 @@ fn existing(objects: &Objects) -> impl Iterator<Item = &Arc<Object>> {
 }
 
 impl Collection {
-    /// Runs `work` on another thread, after all earlier work. Returns that thread, unless it was still busy. Does not block.
-    pub(super) fn enqueue(self: &Arc<Self>, work: Work) -> Option<JoinHandle<()>> {
+    /// Writes `update` on another thread, after all earlier ones. Returns that thread, unless it was still busy. Does not block.
+    pub(super) fn enqueue(self: &Arc<Self>, update: Update) -> Option<JoinHandle<()>> {
         let mut backlog = self.backlog.lock();
         let is_busy = backlog.is_some();
-        backlog.get_or_insert_default().push(work);
+        backlog.get_or_insert_default().push(update);
         if is_busy {
             return None;
         }
@@ -140,22 +139,29 @@ impl Collection {
         let this = self.clone();
         Some(tokio::task::spawn_blocking(move || {
             while let Some(batch) = this.take_backlog() {
-                for work in batch {
-                    work(&this);
+                for update in batch {
+                    this.update(&update);
                 }
             }
         }))
     }
 
-    fn take_backlog(&self) -> Option<Vec<Work>> {
+    fn take_backlog(&self) -> Option<Vec<Update>> {
         let mut backlog = self.backlog.lock();
-        let batch = backlog.take().filter(|batch| !batch.is_empty())?;
-        *backlog = Some(Vec::new());
+        let batch = backlog.take().map(Backlog::into_updates).filter(|batch| !batch.is_empty())?;
+        *backlog = Some(Backlog::default());
         Some(batch)
     }
 
+    pub(super) fn update(&self, update: &Update) {
+        match update {
+            Update::Replace { events, keep_after } => self.replace(events, *keep_after),
+            Update::Apply(events) => self.apply(events),
+        }
+    }
+
     /// Replaces the objects by the result of these events, except for those that have changed after `keep_after`.
-    pub(super) fn replace(&self, events: &[WatchEvent], keep_after: Option<u64>) {
+    fn replace(&self, events: &[WatchEvent], keep_after: Option<u64>) {
         let mut state = self.state.lock();
         let objects = state.objects.get_or_insert_default();
         objects.retain(|_, known| keep_after.is_some_and(|revision| known.revision > revision));
@@ -165,7 +171,7 @@ impl Collection {
         self.write_snapshot(&mut state);
     }
 
-    pub(super) fn apply(&self, events: &[WatchEvent]) {
+    fn apply(&self, events: &[WatchEvent]) {
         let mut state = self.state.lock();
         let Some(objects) = &mut state.objects else { return };
         let changes: Vec<_> = events.iter().filter_map(|event| apply(objects, event)).collect();
@@ -435,23 +441,34 @@ mod tests {
     use orlop_types::resources::SERVICES;
     use serde_json::json;
 
+    fn object(name: &str, revision: &str) -> Arc<Object> {
+        let object = json!({"metadata": {"name": name, "resourceVersion": revision}});
+        Arc::new(Object::from_value(&object).unwrap())
+    }
+
     #[tokio::test]
-    async fn work_keeps_its_order_behind_a_stalled_disk() {
-        let collections = Collections::new(PathBuf::from("unused"), None, "boot");
+    async fn updates_keep_their_order_behind_a_stalled_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let collections = Collections::new(directory.path().to_owned(), None, "boot");
         let collection = collections.get_or_create(&Selection::new(&SERVICES, "", "", "")).unwrap();
-        let (resume, stall) = std::sync::mpsc::channel::<()>();
-        let writer = collection.enqueue(Box::new(move |_| stall.recv().unwrap())).unwrap();
+        let list = |name, revision| Update::Replace {
+            events: vec![WatchEvent::Added(object(name, revision))],
+            keep_after: None,
+        };
 
-        let (report, done) = std::sync::mpsc::channel();
-        for number in 0..3 {
-            let report = report.clone();
-            assert!(collection.enqueue(Box::new(move |_| report.send(number).unwrap())).is_none());
-        }
+        // A write holds this lock while it waits for the disk.
+        let writer = {
+            let _stall = collection.state.lock();
+            let writer = collection.enqueue(list("old", "1")).unwrap();
+            assert!(collection.enqueue(list("db", "2")).is_none());
+            assert!(collection.enqueue(Update::Apply(vec![WatchEvent::Added(object("web", "3"))])).is_none());
+            writer
+        };
 
-        resume.send(()).unwrap();
         writer.await.unwrap();
-        assert_eq!(Vec::from_iter(done.try_iter()), [0, 1, 2]);
-        assert!(collection.enqueue(Box::new(|_| {})).is_some());
+        let objects = collection.last_known().unwrap();
+        assert_eq!(Vec::from_iter(objects.iter().map(|object| object.name())), ["db", "web"]);
+        collection.enqueue(Update::Apply(Vec::new())).unwrap().await.unwrap();
     }
 
     #[test]
@@ -459,12 +476,6 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let collections = Collections::new(directory.path().to_owned(), None, "boot");
         let collection = collections.get_or_create(&Selection::new(&SERVICES, "", "", "")).unwrap();
-        let object = |name: &str, revision: &str| {
-            Arc::new(
-                Object::from_value(&json!({"metadata": {"name": name, "resourceVersion": revision}}))
-                    .unwrap(),
-            )
-        };
         let old = [WatchEvent::Added(object("allow", "1"))];
 
         collection.replace(&old, None);

@@ -1,5 +1,6 @@
 //! Saves the events of a watch before its informer gets them.
 
+use super::backlog::Update;
 use super::collection::Collection;
 use crate::api::{ApiError, WatchEvent, WatchStream};
 use futures::stream::{self, ReadyChunks, StreamExt};
@@ -56,16 +57,13 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// Changes a collection, and returns when its informer may get the same change.
-pub(super) async fn save(
-    collection: &Arc<Collection>,
-    change: impl FnOnce(&Collection) + Send + 'static,
-) -> Result<(), ApiError> {
+pub(super) async fn save(collection: &Arc<Collection>, update: Update) -> Result<(), ApiError> {
     if collection.is_replayed.load(Ordering::SeqCst) {
-        return blocking(collection, change).await;
+        return blocking(collection, move |collection| collection.update(&update)).await;
     }
 
     // This log may be behind, so a stalled disk must not keep the node from following its pods.
-    if let Some(writer) = collection.enqueue(Box::new(change)) {
+    if let Some(writer) = collection.enqueue(update) {
         let _ = tokio::time::timeout(MAX_DISK_WAIT, writer).await;
     }
     Ok(())
@@ -89,7 +87,7 @@ impl Recorder {
                 // Another watch may be ahead. Otherwise the list is right even with a lower revision, as after a restore.
                 let keep_after =
                     (self.collection.recorders.load(Ordering::SeqCst) > 1).then_some(resource_version);
-                save(&self.collection, move |collection| collection.replace(&initial, keep_after)).await?;
+                save(&self.collection, Update::Replace { events: initial, keep_after }).await?;
             } else {
                 self.initial.as_mut().unwrap_or(&mut changes).push(event.clone());
             }
@@ -98,7 +96,7 @@ impl Recorder {
         if changes.is_empty() {
             return Ok(());
         }
-        save(&self.collection, move |collection| collection.apply(&changes)).await
+        save(&self.collection, Update::Apply(changes)).await
     }
 }
 

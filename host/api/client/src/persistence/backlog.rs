@@ -1,0 +1,112 @@
+//! The updates of a collection that wait for the disk. However long that stalls, few versions of each object are kept.
+
+use super::log::{Key, key};
+use crate::api::WatchEvent;
+use std::collections::HashMap;
+
+/// The number of events that may always wait.
+const MIN_COMPACTION_EVENTS: usize = 1024;
+
+/// What an informer has received.
+pub(super) enum Update {
+    /// All objects. Those that have changed after `keep_after` stay as they are.
+    Replace { events: Vec<WatchEvent>, keep_after: Option<u64> },
+    /// Changes of some objects.
+    Apply(Vec<WatchEvent>),
+}
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    updates: Vec<Update>,
+    /// The number of events that the last compaction has left.
+    compacted: usize,
+}
+
+impl Backlog {
+    pub(super) fn push(&mut self, update: Update) {
+        if matches!(update, Update::Replace { keep_after: None, .. }) {
+            *self = Self::default();
+        }
+
+        match (self.updates.last_mut(), update) {
+            (Some(Update::Apply(waiting)), Update::Apply(events)) => {
+                waiting.extend(events);
+                if waiting.len() > MIN_COMPACTION_EVENTS.max(2 * self.compacted) {
+                    keep_newest(waiting);
+                    self.compacted = waiting.len();
+                }
+            }
+            (_, update) => self.updates.push(update),
+        }
+    }
+
+    pub(super) fn into_updates(self) -> Vec<Update> {
+        self.updates
+    }
+}
+
+/// Returns the object's key, and a value that grows with each of its events. A deletion may have the revision of the
+/// object's last version.
+fn position(event: &WatchEvent) -> Option<(Key, (u64, bool))> {
+    let (WatchEvent::Added(object) | WatchEvent::Modified(object) | WatchEvent::Deleted(object)) = event
+    else {
+        return None;
+    };
+    Some((key(object), (object.meta().resource_version, matches!(event, WatchEvent::Deleted(_)))))
+}
+
+/// Keeps one event for each object. That need not be its last one, because one of two informers may be behind.
+fn keep_newest(events: &mut Vec<WatchEvent>) {
+    let mut newest = HashMap::<Key, (u64, bool)>::new();
+    for (key, position) in events.iter().filter_map(position) {
+        let known = newest.entry(key).or_default();
+        *known = position.max(*known);
+    }
+
+    events.retain(|event| {
+        let Some((key, position)) = position(event) else { return false };
+        newest.get(&key) == Some(&position) && newest.remove(&key).is_some()
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use orlop_apimachinery::Object;
+    use serde_json::json;
+    use std::sync::Arc;
+
+    fn object(name: &str, revision: u64) -> Arc<Object> {
+        let metadata = json!({"name": name, "resourceVersion": revision.to_string()});
+        Arc::new(Object::from_value(&json!({"metadata": metadata})).unwrap())
+    }
+
+    #[test]
+    fn old_versions_do_not_pile_up() {
+        let mut backlog = Backlog::default();
+        backlog.push(Update::Apply(vec![WatchEvent::Deleted(object("gone", 1))]));
+        backlog.push(Update::Apply(vec![WatchEvent::Added(object("gone", 1))]));
+        for revision in 2..=10_000 {
+            backlog.push(Update::Apply(vec![WatchEvent::Modified(object("web", revision))]));
+        }
+
+        let updates = backlog.into_updates();
+        let [Update::Apply(events)] = &updates[..] else { panic!("the changes were not merged") };
+        assert!(events.len() <= MIN_COMPACTION_EVENTS);
+
+        let positions = Vec::from_iter(events.iter().filter_map(position).map(|(_, position)| position));
+        assert_eq!((positions[0], positions[positions.len() - 1]), ((1, true), (10_000, false)));
+        assert!(!positions.contains(&(1, false)));
+    }
+
+    #[test]
+    fn only_a_list_that_keeps_nothing_replaces_earlier_updates() {
+        for (keep_after, expected) in [(Some(1), 2), (None, 1)] {
+            let mut backlog = Backlog::default();
+            backlog.push(Update::Apply(vec![WatchEvent::Added(object("web", 2))]));
+            backlog.push(Update::Replace { events: Vec::new(), keep_after });
+
+            assert_eq!(backlog.into_updates().len(), expected);
+        }
+    }
+}
