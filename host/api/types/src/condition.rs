@@ -3,6 +3,10 @@
 use crate::meta::v1::Condition;
 use crate::{HasStatus, apiextensions, apiregistration, apps, batch, core, string_enum};
 use jiff::Timestamp;
+use serde_json::Value;
+
+/// What Go reads for a time that is missing or null.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 string_enum! {
     /// The `status` of a condition.
@@ -73,6 +77,20 @@ impl HasConditions for [Condition] {
             last_transition_time: Some(condition.last_transition_time.0),
         })
     }
+}
+
+/// Returns an object's JSON with a `lastTransitionTime` in each condition, or `None` if it has no conditions.
+pub(crate) fn with_transition_times(json: &[u8]) -> Option<Vec<u8>> {
+    let mut object: Value = serde_json::from_slice(json).ok()?;
+    let conditions = object.pointer_mut("/status/conditions")?.as_array_mut()?;
+
+    for condition in conditions.iter_mut().filter_map(Value::as_object_mut) {
+        let time = condition.entry("lastTransitionTime").or_insert(Value::Null);
+        if time.is_null() {
+            *time = ZERO_TIME.into();
+        }
+    }
+    Some(object.to_string().into_bytes())
 }
 
 /// Implements [`HasConditions`] for a list of conditions, and for the kind that has them in its status.

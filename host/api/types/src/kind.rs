@@ -1,6 +1,8 @@
 //! Turns the JSON of an object into a type.
 
+use crate::condition::with_transition_times;
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -117,6 +119,16 @@ fn warn(error: &DecodeError) {
     tracing::warn!(error = %ErrorChain(error), "ignoring an unreadable object");
 }
 
+/// The parser of every [`Kind`].
+///
+/// # Errors
+/// If a field has the wrong type.
+pub fn parse<K: DeserializeOwned>(json: &[u8]) -> Result<K, serde_json::Error> {
+    // The API accepts conditions without a time, but `k8s-openapi` does not. They are too rare to look for first.
+    serde_json::from_slice(json)
+        .or_else(|error| serde_json::from_slice(&with_transition_times(json).ok_or(error)?))
+}
+
 /// Implements [`Kind`] for a type that implements `Deserialize`, as in `kind!(PodPlacement, PODS)`.
 ///
 /// With `, metadata` after the resource, it also implements [`HasMetadata`](crate::HasMetadata) for that field.
@@ -129,7 +141,7 @@ macro_rules! kind {
             // The parser is then compiled once, and not in each crate that reads the kind.
             #[inline(never)]
             fn from_json(json: &[u8]) -> ::std::result::Result<Self, $crate::macros::serde_json::Error> {
-                $crate::macros::serde_json::from_slice(json)
+                $crate::macros::parse(json)
             }
         }
     };

@@ -53,6 +53,7 @@ pub mod prelude {
 /// What the exported macros refer to.
 #[doc(hidden)]
 pub mod macros {
+    pub use crate::kind::parse;
     pub use orlop_apimachinery::Gvr;
     pub use {serde, serde_json};
 }

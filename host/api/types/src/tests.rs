@@ -1,7 +1,9 @@
-use crate::core::v1::{Node, Pod};
+use crate::core::v1::{Node, Pod, Service};
 use crate::definition::Definition;
+use crate::networking::v1::ServiceCIDR;
 use crate::orlop::{Instance, InstancePhase};
 use crate::pods::{self, PodPhase};
+use crate::policy::v1::PodDisruptionBudget;
 use crate::prelude::*;
 use crate::rules;
 use orlop_apimachinery::{ErrorChain, Object};
@@ -49,6 +51,22 @@ fn an_unknown_condition_is_neither_true_nor_false() {
 
     let ready = node.condition("Ready").unwrap();
     assert_eq!((ready.is_true(), ready.is_false(), ready.reason), (false, false, "NodeStatusUnknown"));
+}
+
+#[test]
+fn a_condition_needs_no_time() {
+    let dated = json!({"type": "C", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+    let conditions = json!([{"type": "A"}, {"type": "B", "lastTransitionTime": null}, dated]);
+    let undated = object(&json!({"metadata": {"name": "web"}, "status": {"conditions": conditions}}));
+
+    let service = Service::decode(&undated).unwrap();
+    let conditions = service.status().conditions.as_deref().unwrap();
+    let years =
+        conditions.iter().map(|condition| condition.last_transition_time.0.to_string()[..4].to_owned());
+    assert_eq!(Vec::from_iter(years), ["0001", "0001", "2026"]);
+
+    assert_eq!(ServiceCIDR::decode(&undated).unwrap().name(), "web");
+    assert_eq!(PodDisruptionBudget::decode(&undated).unwrap().name(), "web");
 }
 
 #[test]

@@ -1,27 +1,6 @@
 //! Environment variables of the Services that a container sees.
 
-use orlop_apimachinery::Object;
-use orlop_types::core::v1::{Service, ServiceSpec};
-use orlop_types::meta::v1::ObjectMeta;
-use orlop_types::prelude::*;
-use orlop_types::resources::SERVICES;
-use orlop_types::{DecodeError, kind};
-use serde::Deserialize;
-
-/// A Service without its status, whose conditions are not validated and may lack required fields.
-#[derive(Deserialize)]
-struct DeclaredService {
-    metadata: ObjectMeta,
-    spec: Option<ServiceSpec>,
-}
-
-kind!(DeclaredService, SERVICES);
-
-/// Decodes a Service without its status.
-pub(crate) fn without_status(object: &Object) -> Result<Service, DecodeError> {
-    let DeclaredService { metadata, spec } = DeclaredService::decode(object)?;
-    Ok(Service { metadata, spec, status: None })
-}
+use orlop_types::core::v1::Service;
 
 /// Variables of `services` (those of the pod's namespace, sorted by name).
 pub(crate) fn variables<'a>(services: impl IntoIterator<Item = &'a Service>) -> Vec<(String, String)> {

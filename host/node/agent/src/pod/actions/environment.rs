@@ -6,9 +6,10 @@ use crate::last_known;
 use crate::node_facts::NodeFacts;
 use crate::objects::{FIRST_READ_TIMEOUT, Keep, ObjectError, Objects, REFRESH_TIMEOUT};
 use crate::pod::model::spec_of;
-use orlop_apimachinery::{ErrorChain, Object};
+use orlop_apimachinery::Object;
 use orlop_client::{Cache, ListOptions, Persistence};
 use orlop_types::core::v1::{ConfigMap, Container, Pod, Service};
+use orlop_types::decode_or_warn;
 use orlop_types::prelude::*;
 use orlop_types::resources::{CONFIG_MAPS, SERVICES};
 use std::net::IpAddr;
@@ -148,14 +149,6 @@ fn service_variables(pod: &Pod, candidates: &[Arc<Object>]) -> Vec<(String, Stri
     // A Service of the pod's own namespace overrides the variables of the API's Service.
     visible.sort_by_key(|service| (service.name(), !is_api(service)));
 
-    let decode = |object: &Arc<Object>| {
-        let decoded = services::without_status(object);
-        decoded
-            .inspect_err(
-                |error| tracing::warn!(error = %ErrorChain(error), "a Service gets no environment variables"),
-            )
-            .ok()
-    };
-    let found: Vec<Service> = visible.into_iter().filter_map(decode).collect();
+    let found: Vec<Service> = visible.into_iter().filter_map(|object| decode_or_warn(object)).collect();
     services::variables(&found)
 }
