@@ -6,7 +6,7 @@ pub(crate) mod history;
 pub(crate) mod masters;
 pub(crate) mod rollout;
 
-use crate::unchecked::{entries, section, status_of};
+use crate::unchecked::{entries, or_default, section, status_of};
 use crate::{
     ActiveHistory, AuditStatus, CanaryStatus, Condition, ConditionType, Finalizer, MasterReport, ShadowStatus,
 };
@@ -20,6 +20,9 @@ use serde_json::Value;
 ///
 /// It serializes as the leader's merge patch, in which an absent value removes its field. That leaves out the sections
 /// that have other writers: `masters`, `audit` and `sharedLists`.
+///
+/// Every status that the API accepts must be readable, or no master would know which revision to enforce. So a field
+/// whose type is narrower than its schema, such as an unsigned number, counts as absent if its value does not fit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PluginStatus {
@@ -36,6 +39,7 @@ pub struct PluginStatus {
     #[serde(deserialize_with = "nullable")]
     pub active_digest: String,
     /// The number of the revision that every master must run.
+    #[serde(deserialize_with = "section")]
     pub active_revision: Option<u64>,
     /// Read it with [`Plugin::active_history`](crate::Plugin::active_history), which checks that it is current.
     #[serde(deserialize_with = "section")]
@@ -43,8 +47,10 @@ pub struct PluginStatus {
     /// The requests that an admission plugin checks: an `orlop_plugin_set::scope::Scope`.
     pub admission: Option<Value>,
     /// The number of the revision in shadow or canary.
+    #[serde(deserialize_with = "section")]
     pub candidate_revision: Option<u64>,
     /// The target of an automatic rollback.
+    #[serde(deserialize_with = "section")]
     pub standby_revision: Option<u64>,
     /// The endpoints that are not granted, or fail on any master.
     #[serde(deserialize_with = "entries", serialize_with = "null_if_empty")]
@@ -62,6 +68,7 @@ pub struct PluginStatus {
     #[serde(deserialize_with = "entries", serialize_with = "null_if_empty")]
     pub finalizers: Vec<Finalizer>,
     /// The failed calls on all masters.
+    #[serde(deserialize_with = "or_default")]
     pub failures: u64,
     /// The profiles that enable a scheduler plugin, or `None` while the scheduler does not know it.
     #[serde(deserialize_with = "section")]

@@ -48,6 +48,22 @@ fn the_statuses_of_other_releases_are_readable() {
 }
 
 #[test]
+fn a_negative_number_hides_nothing_else() {
+    let all = json!(PluginStatus::default());
+    let numbers =
+        ["observedGeneration", "activeRevision", "candidateRevision", "standbyRevision", "failures"];
+
+    for field in numbers {
+        assert!(all.get(field).is_some(), "{field}");
+        let mut status = json!({ "activeDigest": "sha256:1", "activeHistory": [-1] });
+        status[field] = json!(-1);
+
+        let plugin = Plugin::from_manifest(&json!({ "status": status })).unwrap();
+        assert_eq!((plugin.status.active_digest.as_str(), plugin.status.failures), ("sha256:1", 0));
+    }
+}
+
+#[test]
 fn the_leaders_patch_removes_only_its_own_fields() {
     let patch = json!(PluginStatus::default());
 

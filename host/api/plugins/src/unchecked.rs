@@ -40,6 +40,13 @@ pub(crate) fn section<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     Ok(T::deserialize(&Value::deserialize(from)?).ok())
 }
 
+/// Like [`section`], for a field that has a default.
+pub(crate) fn or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    section(from).map(Option::unwrap_or_default)
+}
+
 /// Like [`section`], for each entry of a list.
 pub(crate) fn entries<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Vec<T>, D::Error> {
     let list = Value::deserialize(from)?;
