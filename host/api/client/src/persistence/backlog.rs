@@ -3,9 +3,14 @@
 use super::log::{Key, key};
 use crate::api::WatchEvent;
 use std::collections::HashMap;
+use std::time::Duration;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// The number of events that may always wait.
 const MIN_COMPACTION_EVENTS: usize = 1024;
+/// How long a write may take before the disk counts as stalled.
+const MAX_DISK_WAIT: Duration = Duration::from_secs(1);
 
 /// What an informer has received.
 pub(super) enum Update {
@@ -15,17 +20,53 @@ pub(super) enum Update {
     Apply(Vec<WatchEvent>),
 }
 
-#[derive(Default)]
+/// How long an informer waits until what it has received is saved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// Its objects are replayed, so it must never be ahead of the log.
+    UntilWritten,
+    /// A stalled disk must not keep the node from following its pods.
+    UnlessStalled,
+}
+
+/// Tells when the updates of a [`Backlog`] are written.
+#[derive(Clone)]
+pub(super) struct Receipt {
+    written: CancellationToken,
+    /// When the disk has last been idle or has finished a write.
+    since: Instant,
+}
+
+impl Receipt {
+    pub(super) async fn wait(self, wait: Wait) {
+        let written = self.written.cancelled();
+        match wait {
+            Wait::UntilWritten => written.await,
+            Wait::UnlessStalled => _ = tokio::time::timeout_at(self.since + MAX_DISK_WAIT, written).await,
+        }
+    }
+}
+
 pub(super) struct Backlog {
     updates: Vec<Update>,
     /// The number of events that the last compaction has left.
     compacted: usize,
+    receipt: Receipt,
 }
 
 impl Backlog {
-    pub(super) fn push(&mut self, update: Update) {
+    pub(super) fn new() -> Self {
+        let receipt = Receipt { written: CancellationToken::new(), since: Instant::now() };
+        Self { updates: Vec::new(), compacted: 0, receipt }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.updates.is_empty()
+    }
+
+    pub(super) fn push(&mut self, update: Update) -> Receipt {
         if matches!(update, Update::Replace { keep_after: None, .. }) {
-            *self = Self::default();
+            self.updates.clear();
         }
 
         match (self.updates.last_mut(), update) {
@@ -38,10 +79,13 @@ impl Backlog {
             }
             (_, update) => self.updates.push(update),
         }
+        self.receipt.clone()
     }
 
-    pub(super) fn into_updates(self) -> Vec<Update> {
-        self.updates
+    /// Passes the updates to `write` in their order, and then lets their informers go on.
+    pub(super) fn write(self, write: impl FnMut(Update)) {
+        self.updates.into_iter().for_each(write);
+        self.receipt.written.cancel();
     }
 }
 
@@ -83,15 +127,14 @@ mod tests {
 
     #[test]
     fn old_versions_do_not_pile_up() {
-        let mut backlog = Backlog::default();
+        let mut backlog = Backlog::new();
         backlog.push(Update::Apply(vec![WatchEvent::Deleted(object("gone", 1))]));
         backlog.push(Update::Apply(vec![WatchEvent::Added(object("gone", 1))]));
         for revision in 2..=10_000 {
             backlog.push(Update::Apply(vec![WatchEvent::Modified(object("web", revision))]));
         }
 
-        let updates = backlog.into_updates();
-        let [Update::Apply(events)] = &updates[..] else { panic!("the changes were not merged") };
+        let [Update::Apply(events)] = &backlog.updates[..] else { panic!("the changes were not merged") };
         assert!(events.len() <= MIN_COMPACTION_EVENTS);
 
         let positions = Vec::from_iter(events.iter().filter_map(position).map(|(_, position)| position));
@@ -102,11 +145,11 @@ mod tests {
     #[test]
     fn only_a_list_that_keeps_nothing_replaces_earlier_updates() {
         for (keep_after, expected) in [(Some(1), 2), (None, 1)] {
-            let mut backlog = Backlog::default();
+            let mut backlog = Backlog::new();
             backlog.push(Update::Apply(vec![WatchEvent::Added(object("web", 2))]));
             backlog.push(Update::Replace { events: Vec::new(), keep_after });
 
-            assert_eq!(backlog.into_updates().len(), expected);
+            assert_eq!(backlog.updates.len(), expected);
         }
     }
 }

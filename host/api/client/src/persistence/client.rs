@@ -1,9 +1,9 @@
 //! The client that saves what informers receive, and replays it during an outage.
 
 use super::Persistence;
-use super::backlog::Update;
+use super::backlog::{Update, Wait};
 use super::collection::{Collection, Selection};
-use super::recorder::{blocking, record, save};
+use super::recorder::record;
 use crate::api::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchEvent, WatchOptions, WatchStream, WriteOptions,
@@ -56,6 +56,10 @@ impl PersistentClient {
         self.mode != Mode::Save
     }
 
+    fn wait(&self) -> Wait {
+        if self.replays() { Wait::UntilWritten } else { Wait::UnlessStalled }
+    }
+
     /// Opens a watch that starts with all objects: the masters', or else the saved ones.
     async fn watch_from_start(
         &self,
@@ -71,7 +75,7 @@ impl PersistentClient {
         };
 
         let is_absent = opened.as_ref().is_none_or(|opened| opened.as_ref().is_err_and(is_outage));
-        if is_absent && let Some(objects) = blocking(&collection, Collection::current).await? {
+        if is_absent && let Some(objects) = read_current(collection.clone()).await? {
             tracing::info!(gvk = %gvr, "no master responds; starting from the last known objects");
             return Ok(self.replay(objects, gvr.clone(), options.clone(), collection));
         }
@@ -81,7 +85,7 @@ impl PersistentClient {
             None => opening.await?,
         };
         self.persistence.has_reached_master.store(true, Ordering::Relaxed);
-        Ok(record(events, collection, true, self.persistence.cancel.clone()))
+        Ok(record(events, collection, self.wait(), true, self.persistence.cancel.clone()))
     }
 
     async fn masters_are_silent(&self) {
@@ -118,6 +122,11 @@ impl PersistentClient {
     }
 }
 
+async fn read_current(collection: Arc<Collection>) -> Result<Option<Vec<Arc<Object>>>, ApiError> {
+    let objects = tokio::task::spawn_blocking(move || collection.current()).await;
+    objects.map_err(|error| ApiError::Transport { message: format!("cannot read saved objects: {error}") })
+}
+
 fn is_outage(error: &ApiError) -> bool {
     match error {
         ApiError::Transport { .. } => true,
@@ -149,7 +158,13 @@ impl ApiClient for PersistentClient {
             }
         }
         let events = self.inner.watch(gvr, options).await?;
-        Ok(record(events, collection, options.send_initial_events, self.persistence.cancel.clone()))
+        Ok(record(
+            events,
+            collection,
+            self.wait(),
+            options.send_initial_events,
+            self.persistence.cancel.clone(),
+        ))
     }
 
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
@@ -166,7 +181,7 @@ impl ApiClient for PersistentClient {
             let events = Vec::from_iter(list.items.iter().cloned().map(WatchEvent::Added));
             let keep_after =
                 (collection.recorders.load(Ordering::SeqCst) > 0).then_some(list.resource_version);
-            save(&collection, Update::Replace { events, keep_after }).await?;
+            collection.enqueue(Update::Replace { events, keep_after }).wait(self.wait()).await;
         }
         Ok(list)
     }

@@ -4,7 +4,7 @@
 //! may lack changes. A log that misses a change is renamed first, because old objects would replace newer rules in the
 //! kernel. If the disk refuses that too, a marker in memory lasts as long as those rules.
 
-use super::backlog::{Backlog, Update};
+use super::backlog::{Backlog, Receipt, Update};
 use super::log::{self, Change, Guarantee, Key, Log, key};
 use crate::api::{ListOptions, WatchEvent};
 use orlop_apimachinery::{Gvr, Object};
@@ -18,7 +18,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -127,37 +126,30 @@ fn existing(objects: &Objects) -> impl Iterator<Item = &Arc<Object>> {
 }
 
 impl Collection {
-    /// Writes `update` on another thread, after all earlier ones. Returns that thread, unless it was still busy. Does not block.
-    pub(super) fn enqueue(self: &Arc<Self>, update: Update) -> Option<JoinHandle<()>> {
+    /// Writes `update` on another thread, after all earlier ones. Does not block.
+    pub(super) fn enqueue(self: &Arc<Self>, update: Update) -> Receipt {
         let mut backlog = self.backlog.lock();
-        let is_busy = backlog.is_some();
-        backlog.get_or_insert_default().push(update);
-        if is_busy {
-            return None;
+        if backlog.is_none() {
+            let this = self.clone();
+            tokio::task::spawn_blocking(move || this.write_backlog());
         }
-
-        let this = self.clone();
-        Some(tokio::task::spawn_blocking(move || {
-            while let Some(batch) = this.take_backlog() {
-                for update in batch {
-                    this.update(&update);
-                }
-            }
-        }))
+        backlog.get_or_insert_with(Backlog::new).push(update)
     }
 
-    fn take_backlog(&self) -> Option<Vec<Update>> {
+    fn write_backlog(&self) {
+        while let Some(batch) = self.take_backlog() {
+            batch.write(|update| match update {
+                Update::Replace { events, keep_after } => self.replace(&events, keep_after),
+                Update::Apply(events) => self.apply(&events),
+            });
+        }
+    }
+
+    fn take_backlog(&self) -> Option<Backlog> {
         let mut backlog = self.backlog.lock();
-        let batch = backlog.take().map(Backlog::into_updates).filter(|batch| !batch.is_empty())?;
-        *backlog = Some(Backlog::default());
+        let batch = backlog.take().filter(|batch| !batch.is_empty())?;
+        *backlog = Some(Backlog::new());
         Some(batch)
-    }
-
-    pub(super) fn update(&self, update: &Update) {
-        match update {
-            Update::Replace { events, keep_after } => self.replace(events, *keep_after),
-            Update::Apply(events) => self.apply(events),
-        }
     }
 
     /// Replaces the objects by the result of these events, except for those that have changed after `keep_after`.
@@ -437,6 +429,7 @@ impl Collections {
 
 #[cfg(test)]
 mod tests {
+    use super::super::backlog::Wait;
     use super::*;
     use orlop_types::resources::SERVICES;
     use serde_json::json;
@@ -457,18 +450,27 @@ mod tests {
         };
 
         // A write holds this lock while it waits for the disk.
-        let writer = {
-            let _stall = collection.state.lock();
-            let writer = collection.enqueue(list("old", "1")).unwrap();
-            assert!(collection.enqueue(list("db", "2")).is_none());
-            assert!(collection.enqueue(Update::Apply(vec![WatchEvent::Added(object("web", "3"))])).is_none());
-            writer
-        };
+        let (resume, stall) = std::sync::mpsc::channel::<()>();
+        let (report, is_stalled) = std::sync::mpsc::channel();
+        let stalled = collection.clone();
+        std::thread::spawn(move || {
+            let _state = stalled.state.lock();
+            report.send(()).unwrap();
+            stall.recv().unwrap();
+        });
+        is_stalled.recv().unwrap();
 
-        writer.await.unwrap();
-        let objects = collection.last_known().unwrap();
+        // One informer goes on, although the objects of another are replayed.
+        collection.is_replayed.store(true, Ordering::SeqCst);
+        collection.enqueue(list("old", "1")).wait(Wait::UnlessStalled).await;
+        collection.enqueue(list("db", "2")).wait(Wait::UnlessStalled).await;
+        let receipt = collection.enqueue(Update::Apply(vec![WatchEvent::Added(object("web", "3"))]));
+        assert!(futures::FutureExt::now_or_never(receipt.clone().wait(Wait::UntilWritten)).is_none());
+
+        resume.send(()).unwrap();
+        receipt.wait(Wait::UntilWritten).await;
+        let objects = collection.current().unwrap();
         assert_eq!(Vec::from_iter(objects.iter().map(|object| object.name())), ["db", "web"]);
-        collection.enqueue(Update::Apply(Vec::new())).unwrap().await.unwrap();
     }
 
     #[test]

@@ -1,24 +1,22 @@
 //! Saves the events of a watch before its informer gets them.
 
-use super::backlog::Update;
+use super::backlog::{Update, Wait};
 use super::collection::Collection;
 use crate::api::{ApiError, WatchEvent, WatchStream};
 use futures::stream::{self, ReadyChunks, StreamExt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of events in one write.
 const MAX_BATCH: usize = 256;
-/// How long an informer waits for a log that is never replayed.
-const MAX_DISK_WAIT: Duration = Duration::from_secs(1);
 
 type Batch = Vec<Result<WatchEvent, ApiError>>;
 
 struct Recorder {
     events: ReadyChunks<WatchStream>,
     collection: Arc<Collection>,
+    wait: Wait,
     /// The events that begin a watch-list, until they are complete. The informer does not act on them before that.
     initial: Option<Vec<WatchEvent>>,
     /// Whether the server or the network has ended the watch, so that the informer is going to resume it.
@@ -30,6 +28,7 @@ struct Recorder {
 pub(super) fn record(
     events: WatchStream,
     collection: Arc<Collection>,
+    wait: Wait,
     is_watch_list: bool,
     process: CancellationToken,
 ) -> WatchStream {
@@ -37,6 +36,7 @@ pub(super) fn record(
     let recorder = Recorder {
         events: events.ready_chunks(MAX_BATCH),
         collection,
+        wait,
         initial: is_watch_list.then(Vec::new),
         is_interrupted: false,
         process,
@@ -46,39 +46,17 @@ pub(super) fn record(
     batches.flat_map(stream::iter).boxed()
 }
 
-/// Runs `work` on a thread that may wait for the disk.
-pub(super) async fn blocking<T: Send + 'static>(
-    collection: &Arc<Collection>,
-    work: impl FnOnce(&Collection) -> T + Send + 'static,
-) -> Result<T, ApiError> {
-    let collection = collection.clone();
-    let done = tokio::task::spawn_blocking(move || work(&collection)).await;
-    done.map_err(|error| ApiError::Transport { message: format!("cannot access saved objects: {error}") })
-}
-
-/// Changes a collection, and returns when its informer may get the same change.
-pub(super) async fn save(collection: &Arc<Collection>, update: Update) -> Result<(), ApiError> {
-    if collection.is_replayed.load(Ordering::SeqCst) {
-        return blocking(collection, move |collection| collection.update(&update)).await;
-    }
-
-    // This log may be behind, so a stalled disk must not keep the node from following its pods.
-    if let Some(writer) = collection.enqueue(update) {
-        let _ = tokio::time::timeout(MAX_DISK_WAIT, writer).await;
-    }
-    Ok(())
-}
-
 impl Recorder {
     async fn next(&mut self) -> Option<Batch> {
         let batch = self.events.next().await;
         self.is_interrupted = batch.as_ref().is_none_or(|batch| batch.iter().any(Result::is_err));
 
         let batch = batch?;
-        Some(self.save(&batch).await.map_or_else(|error| vec![Err(error)], |()| batch))
+        self.save(&batch).await;
+        Some(batch)
     }
 
-    async fn save(&mut self, batch: &Batch) -> Result<(), ApiError> {
+    async fn save(&mut self, batch: &Batch) {
         let mut changes = Vec::new();
         for event in batch.iter().flatten() {
             if let WatchEvent::Bookmark { initial_events_end: true, resource_version } = *event
@@ -87,16 +65,18 @@ impl Recorder {
                 // Another watch may be ahead. Otherwise the list is right even with a lower revision, as after a restore.
                 let keep_after =
                     (self.collection.recorders.load(Ordering::SeqCst) > 1).then_some(resource_version);
-                save(&self.collection, Update::Replace { events: initial, keep_after }).await?;
+                self.collection
+                    .enqueue(Update::Replace { events: initial, keep_after })
+                    .wait(self.wait)
+                    .await;
             } else {
                 self.initial.as_mut().unwrap_or(&mut changes).push(event.clone());
             }
         }
 
-        if changes.is_empty() {
-            return Ok(());
+        if !changes.is_empty() {
+            self.collection.enqueue(Update::Apply(changes)).wait(self.wait).await;
         }
-        save(&self.collection, Update::Apply(changes)).await
     }
 }
 
