@@ -5,6 +5,7 @@ mod migration;
 use crate::Tasks;
 use crate::directories::Layout;
 use crate::identity::Identity;
+use migration::Migration;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use orlop_apimachinery::Object;
@@ -17,13 +18,14 @@ use orlop_types::resources::NODES;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 /// How long a process that stops waits for the disk before its DNS standby takes over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause between attempts to convert the checkpoints of release 0.4.
-const MIGRATION_PAUSE: Duration = Duration::from_secs(10);
+/// The shortest interval of updating the files that release 0.4 needs after a rollback.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_HANDOVER_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Opens the saved objects of the node `name`. Only a worker keeps Secrets, because a master has its own store. Blocks.
 ///
@@ -48,51 +50,51 @@ pub(crate) fn open(
         return (persistence, tasks.cancel.clone());
     }
 
-    if let Err(error) = migration::run(layout, name, &persistence) {
+    let mut migration = Migration::new(layout, name, &persistence);
+    if let Err(error) = migration.convert() {
         tracing::warn!(%error, "cannot convert the checkpoints of release 0.4; retrying");
-        tasks.track(retry_migration(
-            layout.clone(),
-            name.to_owned(),
-            persistence.clone(),
-            tasks.cancel.clone(),
-        ));
     }
 
-    let handed_over = hand_over_at_stop(layout.clone(), name.to_owned(), persistence.clone(), tasks);
-    (persistence, handed_over)
-}
-
-/// Removes the old files as soon as the disk has their objects or newer ones. The next start would prefer them otherwise.
-async fn retry_migration(layout: Layout, name: String, persistence: Persistence, cancel: CancellationToken) {
-    while cancel.run_until_cancelled(tokio::time::sleep(MIGRATION_PAUSE)).await.is_some() {
-        let (layout, name, persistence) = (layout.clone(), name.clone(), persistence.clone());
-        let attempt = tokio::task::spawn_blocking(move || migration::run(&layout, &name, &persistence));
-
-        if matches!(attempt.await, Ok(Ok(()))) {
-            return;
-        }
-    }
-}
-
-fn hand_over_at_stop(
-    layout: Layout,
-    name: String,
-    persistence: Persistence,
-    tasks: &Tasks,
-) -> CancellationToken {
     let handed_over = CancellationToken::new();
     let guard = handed_over.clone().drop_guard();
     let cancel = tasks.cancel.clone();
-
     tasks.track(async move {
-        cancel.cancelled().await;
-        let writing = tokio::task::spawn_blocking(move || migration::hand_over(&layout, &name, &persistence));
-        if let Ok(Ok(Err(error))) = tokio::time::timeout(HANDOVER_TIMEOUT, writing).await {
+        let _guard = guard;
+        let deadline = async {
+            cancel.cancelled().await;
+            tokio::time::sleep(HANDOVER_TIMEOUT).await;
+        };
+        tokio::select! {
+            () = keep_current(migration, &cancel) => {}
+            () = deadline => {}
+        }
+    });
+    (persistence, handed_over)
+}
+
+/// Takes a step of the migration from time to time, and a last one after `cancel`.
+async fn keep_current(mut migration: Migration, cancel: &CancellationToken) {
+    let mut pause = HANDOVER_INTERVAL;
+    let mut has_failed = false;
+    loop {
+        let is_last = cancel.run_until_cancelled(tokio::time::sleep(pause)).await.is_none();
+
+        let started = Instant::now();
+        let step = tokio::task::spawn_blocking(move || (migration.step(), migration));
+        let Ok((result, next)) = step.await else { return };
+        migration = next;
+
+        if !has_failed && let Err(error) = &result {
             tracing::warn!(%error, "cannot save the objects that release 0.4 needs after a rollback");
         }
-        drop(guard);
-    });
-    handed_over
+        has_failed = result.is_err();
+        if is_last {
+            return;
+        }
+
+        // A large cluster changes constantly, so spend at most 1 % of the time on this.
+        pause = (started.elapsed() * 100).clamp(HANDOVER_INTERVAL, MAX_HANDOVER_INTERVAL);
+    }
 }
 
 /// Creates a private directory on a tmpfs. On most hosts, `/run` is one already.

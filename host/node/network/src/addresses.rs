@@ -13,6 +13,9 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
+/// The file beside the leases in which release 0.4 looks for the podCIDR.
+pub const POD_CIDR_FILE: &str = "network.json";
+
 /// `TCP`, `UDP` or `SCTP`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -88,6 +91,9 @@ impl Addresses {
         let mut by_pod = BTreeMap::new();
         for file in fs::read_dir(directory)? {
             let file = file?;
+            if file.file_name() == POD_CIDR_FILE {
+                continue;
+            }
             let read = || {
                 let address: Ipv4Addr = file.file_name().to_str()?.parse().ok()?;
                 std::iter::once(&cidr).chain(former).find_map(|range| range.pod_index(address))?;
@@ -245,8 +251,10 @@ mod tests {
         let lease =
             r#"{"version":1,"pod":"a","hostPorts":[{"protocol":"TCP","hostPort":80,"containerPort":8080}]}"#;
         fs::write(directory.path().join("10.9.8.3"), lease).unwrap();
+        fs::write(directory.path().join(POD_CIDR_FILE), "{}").unwrap();
         let cidr = "10.9.8.0/29".parse().unwrap();
         let addresses = Addresses::load(directory.path(), cidr, &[]).unwrap();
+        assert!(directory.path().join(POD_CIDR_FILE).exists());
         assert_eq!(addresses.lease("a").unwrap().host_ports[0].container_port, 8080);
     }
 }

@@ -31,7 +31,7 @@ mod vxlan;
 mod wireguard;
 mod worker;
 
-pub use addresses::{HostPort, Protocol};
+pub use addresses::{HostPort, POD_CIDR_FILE, Protocol};
 pub use cidr::{CidrError, PodAddresses, parse_cidr, usable_cidr};
 pub use ipnet::Ipv4Net;
 pub use links::LinkError;

@@ -1,16 +1,17 @@
 //! Converts the checkpoints of release 0.4, in which the agent, DNS and the pod network each had their own.
 //!
-//! The old files are removed afterwards, so that 0.4 never finds outdated objects after a rollback. The next upgrade
-//! converts what it has written meanwhile. A damaged file is skipped, as 0.4 skips it.
+//! Running pods need DNS and their network during a rollback too, which may follow a crash. So those two files are
+//! [kept current](Migration::step), with a mark that this release has written them. The pods' files are removed, so that 0.4
+//! never finds outdated pods.
 //!
-//! Running pods need DNS and their network during a rollback too. A process that stops cannot know which release starts
-//! next, so it always [hands over](hand_over) those two files.
+//! The next upgrade converts what 0.4 has written meanwhile. A damaged file is skipped, as 0.4 skips it.
 
 use crate::directories::Layout;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::raw::JsonText;
 use orlop_client::Persistence;
 use orlop_dns::SavedObjects;
+use orlop_network::Ipv4Net;
 use orlop_node::last_known::{named, pods_of};
 use orlop_record::{Member, Record};
 use orlop_types::resources::{CONFIG_MAPS, NODES, PODS};
@@ -94,63 +95,108 @@ fn pods_directory(layout: &Layout) -> PathBuf {
 }
 
 fn network_file(layout: &Layout) -> PathBuf {
-    layout.network_state().join("network.json")
+    layout.network_state().join(orlop_network::POD_CIDR_FILE)
 }
 
-/// Converts the files that exist, and removes them. Blocks.
-///
-/// If the disk does not take all objects, this process has them in memory, and the files stay for another attempt.
-pub(super) fn run(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
-    let network = import_network(layout, node, persistence);
-    let pods = import_pods(layout, node, persistence);
-    let dns = read_dns(&layout.dns()).map_or(Ok(()), |objects| objects.import(persistence));
-    network.and(pods).and(dns)?;
-
-    // This file goes first, because without the pods' directory it says that there are no pods.
-    remove(&network_file(layout), |path| fs::remove_file(path));
-
-    // If the removal is interrupted, the rest must not be taken for all pods.
-    let directory = pods_directory(layout);
-    let converted = directory.with_extension("converted");
-    remove(&directory, |path| fs::rename(path, &converted));
-    remove(&converted, |path| fs::remove_dir_all(path));
-
-    remove(&layout.dns(), |path| fs::remove_file(path));
-    Ok(())
+/// Converts the files of one node, and then keeps those that a rollback needs current. Its methods block.
+pub(super) struct Migration {
+    layout: Layout,
+    node: String,
+    persistence: Persistence,
+    is_converted: bool,
+    /// The resourceVersions of the objects that this process has last written for DNS.
+    written_dns: Option<Vec<u64>>,
+    written_pod_cidr: Option<Ipv4Net>,
 }
 
-fn import_network(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
-    let Some(pod_cidr) = read_pod_cidr(layout) else { return Ok(()) };
-
-    let own = json!({"metadata": {"name": node}, "spec": {"podCIDR": pod_cidr}});
-    persistence.import(&NODES, &named("", node), Vec::from_iter(object(&own)))
-}
-
-fn import_pods(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
-    // If 0.4 has run without pods, those that were saved before a rollback are gone.
-    let directory = pods_directory(layout);
-    let has_no_pods = !directory.exists() && read_pod_cidr(layout).is_some();
-    let Some(pods) = read_pods(layout).or_else(|| has_no_pods.then(Vec::new)) else { return Ok(()) };
-
-    let config_maps = import_config_maps(&directory, &pods, persistence);
-    persistence.import(&PODS, &pods_of(node), pods).and(config_maps)
-}
-
-/// Writes what 0.4 needs to serve running pods until a master responds. Blocks.
-pub(super) fn hand_over(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
-    // Nothing was saved, or the data directory is gone.
-    if !layout.last_known().is_dir() {
-        return Ok(());
+impl Migration {
+    pub(super) fn new(layout: &Layout, node: &str, persistence: &Persistence) -> Self {
+        Self {
+            layout: layout.clone(),
+            node: node.to_owned(),
+            persistence: persistence.clone(),
+            is_converted: false,
+            written_dns: None,
+            written_pod_cidr: None,
+        }
     }
 
-    if let Some(objects) = SavedObjects::load(persistence) {
-        write_dns(&layout.dns(), &objects)?;
+    /// Converts the files that 0.4 has written.
+    ///
+    /// If the disk does not take all objects, this process has them in memory, and the files stay for another attempt.
+    pub(super) fn convert(&mut self) -> io::Result<()> {
+        let dns = read_dns(&self.layout.dns());
+        let pod_cidr = read_pod_cidr(&self.layout);
+
+        // 0.4 saves DNS once a master has responded. If it has saved no pods then, those from before a rollback are gone.
+        let directory = pods_directory(&self.layout);
+        let has_no_pods = dns.is_some() && !directory.exists();
+        let pods = read_pods(&self.layout).or_else(|| has_no_pods.then(Vec::new));
+
+        let imports = [
+            dns.map(|objects| objects.import(&self.persistence)),
+            pod_cidr.map(|pod_cidr| self.import_pod_cidr(&pod_cidr)),
+            pods.map(|pods| self.import_pods(pods)),
+        ];
+        let has_imported = imports.iter().any(Option::is_some);
+        imports.into_iter().flatten().collect::<io::Result<()>>()?;
+
+        // The marks come first, because an unmarked DNS file without the pods' directory says that there are no pods.
+        if has_imported {
+            self.hand_over()?;
+        }
+
+        // If the removal is interrupted, the rest must not be taken for all pods.
+        let converted = directory.with_extension("converted");
+        remove(&directory, |path| fs::rename(path, &converted));
+        remove(&converted, |path| fs::remove_dir_all(path));
+
+        self.is_converted = true;
+        Ok(())
     }
-    if let Some(pod_cidr) = super::pod_cidr(persistence, node) {
-        NetworkFile { pod_cidr: pod_cidr.to_string(), is_handover: true }
-            .write_file(&network_file(layout))?;
+
+    /// Finishes the conversion, and brings the files that 0.4 needs for running pods up to date.
+    pub(super) fn step(&mut self) -> io::Result<()> {
+        if !self.is_converted {
+            self.convert()?;
+        }
+        self.hand_over()
     }
-    Ok(())
+
+    fn import_pod_cidr(&self, pod_cidr: &str) -> io::Result<()> {
+        let own = json!({"metadata": {"name": self.node}, "spec": {"podCIDR": pod_cidr}});
+        self.persistence.import(&NODES, &named("", &self.node), Vec::from_iter(object(&own)))
+    }
+
+    fn import_pods(&self, pods: Vec<Arc<Object>>) -> io::Result<()> {
+        let config_maps = import_config_maps(&pods_directory(&self.layout), &pods, &self.persistence);
+        self.persistence.import(&PODS, &pods_of(&self.node), pods).and(config_maps)
+    }
+
+    fn hand_over(&mut self) -> io::Result<()> {
+        // Nothing was saved, or the data directory is gone.
+        if !self.layout.last_known().is_dir() {
+            return Ok(());
+        }
+
+        if let Some(objects) = SavedObjects::load(&self.persistence) {
+            let all = objects.services.iter().chain(&objects.slices).chain(&objects.settings);
+            let versions = Some(all.map(|object| object.meta().resource_version).collect());
+            if versions != self.written_dns {
+                write_dns(&self.layout.dns(), &objects)?;
+                self.written_dns = versions;
+            }
+        }
+
+        if let Some(pod_cidr) = super::pod_cidr(&self.persistence, &self.node)
+            && Some(pod_cidr) != self.written_pod_cidr
+        {
+            let file = NetworkFile { pod_cidr: pod_cidr.to_string(), is_handover: true };
+            file.write_file(&network_file(&self.layout))?;
+            self.written_pod_cidr = Some(pod_cidr);
+        }
+        Ok(())
+    }
 }
 
 /// Writes a [`DnsFile`] without parsing the objects.
@@ -166,7 +212,7 @@ fn write_dns(path: &Path, SavedObjects { services, slices, settings }: &SavedObj
     }
     text.push(b'}');
 
-    orlop_durable::write_unsynced(path, text, orlop_durable::PRIVATE)
+    orlop_durable::write(path, text, orlop_durable::PRIVATE)
 }
 
 fn remove(path: &Path, remove: impl FnOnce(&Path) -> io::Result<()>) {
@@ -273,8 +319,12 @@ mod tests {
         Layout::former(&directory.join("worker"))
     }
 
+    fn run(layout: &Layout, node: &str, persistence: &Persistence) -> io::Result<()> {
+        Migration::new(layout, node, persistence).convert()
+    }
+
     fn old_files_exist(layout: &Layout) -> [bool; 3] {
-        [pods_directory(layout), layout.dns(), network_file(layout)].map(|path| path.exists())
+        [pods_directory(layout).exists(), read_dns(&layout.dns()).is_some(), read_pod_cidr(layout).is_some()]
     }
 
     #[test]
@@ -303,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checkpoints_of_a_worker_of_0_4_are_converted_and_removed() {
+    fn the_checkpoints_of_a_worker_of_0_4_are_converted() {
         let directory = tempfile::tempdir().unwrap();
         let layout = worker_of_0_4(directory.path());
         assert_eq!(last_known_pods(&layout).len(), 1);
@@ -319,23 +369,50 @@ mod tests {
             assert_eq!((new.services.len(), new.slices.len()), (old.services.len(), old.slices.len()));
         }
         assert_eq!(old_files_exist(&layout), [false; 3]);
+    }
 
-        // 0.4 can use the files of a handover, and this release only removes them.
+    #[test]
+    fn a_rollback_finds_dns_and_the_network_without_a_clean_stop() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = worker_of_0_4(directory.path());
+        let dns = || serde_json::from_slice::<DnsFile>(&fs::read(layout.dns()).unwrap()).unwrap();
+        let old = dns();
+
         let persistence = reader(&layout.last_known());
-        hand_over(&layout, NODE, &persistence).unwrap();
-        let dns: DnsFile = serde_json::from_slice(&fs::read(layout.dns()).unwrap()).unwrap();
-        assert_eq!((dns.services.len(), dns.slices.len()), (old.services.len(), old.slices.len()));
+        let mut migration = Migration::new(&layout, NODE, &persistence);
+        migration.convert().unwrap();
+        assert_eq!((dns().services.len(), dns().slices.len()), (old.services.len(), old.slices.len()));
         let network = NetworkFile::read_file_or_warn(&network_file(&layout)).unwrap();
         assert_eq!(network.pod_cidr, "10.244.2.0/24");
 
-        run(&layout, NODE, &persistence).unwrap();
-        assert!(!layout.dns().exists() && !network_file(&layout).exists());
-        assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
+        let none = SavedObjects { services: Vec::new(), slices: Vec::new(), settings: Vec::new() };
+        none.import(&persistence).unwrap();
+        migration.step().unwrap();
+        assert!(dns().services.is_empty());
 
-        // After a rollback, 0.4 has run without pods.
+        // Nothing is written without a change.
+        fs::remove_file(layout.dns()).unwrap();
+        migration.step().unwrap();
+        assert!(!layout.dns().exists());
+    }
+
+    #[test]
+    fn the_pods_from_before_a_rollback_stay_unless_0_4_has_reached_a_master() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = worker_of_0_4(directory.path());
+        let pods_after_upgrade = || {
+            let persistence = reader(&layout.last_known());
+            run(&layout, NODE, &persistence).unwrap();
+            orlop_node::last_known::pods(&persistence, NODE).len()
+        };
+        assert_eq!(pods_after_upgrade(), 1);
+
+        // 0.4 writes this file at each start.
         write(&network_file(&layout), r#"{"version":1,"podCIDR":"10.244.2.0/24"}"#);
-        run(&layout, NODE, &persistence).unwrap();
-        assert!(orlop_node::last_known::pods(&persistence, NODE).is_empty());
+        assert_eq!(pods_after_upgrade(), 1);
+
+        write(&layout.dns(), r#"{"version":1}"#);
+        assert_eq!(pods_after_upgrade(), 0);
     }
 
     #[test]
