@@ -26,13 +26,13 @@ async fn run(caches: &Caches) {
         let wanted = node.status().node_info.as_ref().map(|info| info.architecture.as_str());
         if node.label("example.com/arch") != wanted {
             let patch = Patch::merge(json!({"metadata": {"labels": {"example.com/arch": wanted}}}));
-            Api::<Node>::all(&**caches.client()).patch(name, patch).await?;
+            Api::<Node>::all(caches.client().as_ref()).patch(name, patch).await?;
         }
         Ok(())
     };
 
     while let Some(name) = queue.get().await {
-        match reconcile(&name).await {
+        match reconcile(&name).await.inspect_err(|error| tracing::warn!(name, %error, "cannot label")) {
             Ok(()) => queue.forget(&name),
             Err(_) => _ = queue.add_rate_limited(name.clone()),
         }
