@@ -244,15 +244,24 @@ pub(super) fn read_pods(layout: &Layout) -> Option<Vec<Arc<Object>>> {
 
 /// Imports each ConfigMap with the keys that any container uses.
 fn import_config_maps(directory: &Path, pods: &[Arc<Object>], persistence: &Persistence) -> io::Result<()> {
-    let mut config_maps = BTreeMap::<_, Option<UsedKeys>>::new();
+    let mut files = Vec::new();
     for pod in pods {
-        let files = fs::read_dir(directory.join(pod.uid())).into_iter().flatten().flatten();
-        let environments = files
-            .filter(|file| file.file_name().as_encoded_bytes().starts_with(b"environment-"))
-            .filter_map(|file| EnvironmentFile::read_file_or_warn(&file.path()));
+        let all = fs::read_dir(directory.join(pod.uid())).into_iter().flatten().flatten();
+        let environments =
+            all.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"environment-"));
+        files.extend(environments.map(|file| (pod.namespace(), file)));
+    }
 
-        for (name, used) in environments.flat_map(|file| file.object.config_maps) {
-            let merged = config_maps.entry((pod.namespace(), name)).or_default();
+    // Each container has the values of its own start, so the last one to start has the newest.
+    files.sort_by_cached_key(|(_, file)| file.metadata().and_then(|metadata| metadata.modified()).ok());
+
+    let mut config_maps = BTreeMap::<_, Option<UsedKeys>>::new();
+    for (namespace, file) in files {
+        let Some(EnvironmentFile { object }) = EnvironmentFile::read_file_or_warn(&file.path()) else {
+            continue;
+        };
+        for (name, used) in object.config_maps {
+            let merged = config_maps.entry((namespace, name)).or_default();
             if let Some(used) = used {
                 merged.get_or_insert_default().data.extend(used.data);
             }
@@ -300,6 +309,7 @@ mod tests {
     use super::super::{dns_objects, last_known_pods, pod_cidr, reader};
     use super::*;
     use std::process::Command;
+    use std::time::{Duration, UNIX_EPOCH};
 
     const NODE: &str = "worker-1";
 
@@ -422,10 +432,12 @@ mod tests {
         let pods = pods_directory(&layout);
         let pod = r#"{"version":1,"object":{"metadata":{"namespace":"shop","name":"web","uid":"a"}}}"#;
         write(&pods.join("a/pod.json"), pod);
-        for (container, key) in [("c", "x"), ("d", "y")] {
-            let config_maps = json!({"gone": null, "m": {"data": {key: "1"}}});
+        for (container, key, started) in [("c", "x", 1), ("d", "y", 3), ("e", "y", 2)] {
+            let config_maps = json!({"gone": null, "m": {"data": {key: started.to_string()}}});
             let file = json!({"version": 1, "object": {"services": [["A", "1"]], "configMaps": config_maps}});
-            write(&pods.join(format!("a/environment-{container}.json")), &file.to_string());
+            let path = pods.join(format!("a/environment-{container}.json"));
+            write(&path, &file.to_string());
+            fs::File::open(path).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(started)).unwrap();
         }
         let damaged = ["", "{", r#"{"version":2,"object":{}}"#, r#"{"version":1,"object":[]}"#, pod];
         for (uid, text) in damaged.into_iter().enumerate() {
@@ -438,7 +450,7 @@ mod tests {
         run(&layout, NODE, &persistence).unwrap();
 
         let config_map = |name| persistence.last_known(&CONFIG_MAPS, &named("shop", name));
-        assert_eq!(config_map("m").unwrap()[0].to_value()["data"], json!({"x": "1", "y": "1"}));
+        assert_eq!(config_map("m").unwrap()[0].to_value()["data"], json!({"x": "1", "y": "3"}));
         assert!(config_map("gone").unwrap().is_empty());
         assert!(config_map("unknown").is_none());
         assert_eq!(orlop_node::last_known::pods(&persistence, NODE).len(), 1);
