@@ -83,8 +83,11 @@ impl Backlog {
     }
 
     /// Passes the updates to `write` in their order, and then lets their informers go on.
-    pub(super) fn write(self, write: impl FnMut(Update)) {
-        self.updates.into_iter().for_each(write);
+    pub(super) fn write(self, mut write: impl FnMut(Update)) {
+        for update in self.updates {
+            write(update);
+        }
+
         self.receipt.written.cancel();
     }
 }
