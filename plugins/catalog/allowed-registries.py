@@ -8,12 +8,9 @@ An update may keep the images that the object already has.
 
 import re
 from dataclasses import dataclass, field
-from fnmatch import fnmatchcase
 
-from orlop import AdmissionContext, Error, Object, Plugin, containers, kinds, pod_spec
+from orlop import AdmissionContext, Error, Object, Plugin, containers, kinds
 
-PODS = [kinds.Pod, kinds.Pod.sub("ephemeralcontainers")]
-WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet, kinds.Job, kinds.CronJob]
 # This excludes `..`, with which a path could leave an allowed one.
 PATH_COMPONENT = re.compile(r"[a-z0-9][a-z0-9._-]*")
 
@@ -30,24 +27,15 @@ class Settings:
             if not is_host(host) or "*" in host or not is_path(path):
                 raise Error(f"registries: `{entry}` must be a host and an optional path, such as docker.io/library")
 
-        for entry in self.exempt_namespaces:
-            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
-                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
 
-    def exempts(self, namespace: str) -> bool:
-        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+plugin = Plugin(
+    config=Settings, exempt_namespaces_from="exemptNamespaces", workloads="deny", existing_violations="allow"
+)
 
 
-plugin = Plugin(config=Settings)
-
-
-@plugin.validate(*PODS, *WORKLOADS)
-def from_allowed_registries(obj: Object, ctx: AdmissionContext) -> None:
-    if plugin.config.exempts(ctx.namespace):
-        return
-
-    existing = images(ctx.old) if ctx.old else set()
-    for used_by, image in sorted(images(obj) - existing):
+@plugin.validate(kinds.Pod, kinds.Pod.sub("ephemeralcontainers"))
+def from_allowed_registries(pod: Object, ctx: AdmissionContext) -> None:
+    for used_by, image in sorted(images(pod)):
         if not is_allowed(image):
             ctx.deny(f"the image {image} of {used_by} must be from one of: {', '.join(plugin.config.registries)}")
 
@@ -79,9 +67,9 @@ def is_path(components: list[str]) -> bool:
     return all(PATH_COMPONENT.fullmatch(component) for component in components)
 
 
-def images(obj: Object) -> set[tuple[str, str]]:
+def images(pod: Object) -> set[tuple[str, str]]:
     """Returns each container and image volume with its image."""
-    found = {(f"container {item['name']}", item.get("image", "")) for item in containers(obj)}
-    for volume in pod_spec(obj).get("volumes", []):
+    found = {(f"container {item['name']}", item.get("image", "")) for item in containers(pod)}
+    for volume in pod["spec"].get("volumes", []):
         found.add((f"volume {volume['name']}", volume.get("image", {}).get("reference", "")))
     return {(used_by, image) for used_by, image in found if image}

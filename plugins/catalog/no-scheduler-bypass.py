@@ -5,11 +5,9 @@
 `schedulers` lists the profiles in which your rules are enabled. With `orlop attach`, set it to `["orlop"]`.
 """
 
-import re
 from dataclasses import dataclass, field
-from fnmatch import fnmatchcase
 
-from orlop import AdmissionContext, Error, Object, Plugin, kinds
+from orlop import AdmissionContext, Object, Plugin, kinds
 
 
 @dataclass
@@ -17,22 +15,14 @@ class Settings:
     schedulers: list[str] = field(default_factory=lambda: ["default-scheduler"])
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
 
-    def __post_init__(self) -> None:
-        for entry in self.exempt_namespaces:
-            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
-                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
 
-    def exempts(self, namespace: str) -> bool:
-        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
-
-
-plugin = Plugin(config=Settings)
+plugin = Plugin(config=Settings, exempt_namespaces_from="exemptNamespaces")
 
 
 @plugin.validate(kinds.Pod, operations=["CREATE"])
 def is_scheduled(pod: Object, ctx: AdmissionContext) -> None:
     # A node creates only the mirror pods of its static pods.
-    if plugin.config.exempts(ctx.namespace) or "system:nodes" in ctx.user.groups:
+    if "system:nodes" in ctx.user.groups:
         return
 
     if pod.at("spec", "nodeName"):

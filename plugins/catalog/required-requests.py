@@ -2,16 +2,14 @@
 
     orlop plugin catalog install required-requests
 
-A request of the whole pod covers its containers, and a request of zero does not count. Workloads are not checked,
-because requests from limits or a LimitRange appear only in their pods.
+A request of the whole pod covers its containers, and a request of zero does not count. A workload only gets a warning,
+because a webhook may add requests to its pods.
 """
 
-import re
 from dataclasses import dataclass, field
-from fnmatch import fnmatchcase
 from typing import Any
 
-from orlop import AdmissionContext, Error, Object, Plugin, kinds, parse_quantity
+from orlop import AdmissionContext, Object, Plugin, kinds, parse_quantity
 
 
 @dataclass
@@ -19,26 +17,14 @@ class Settings:
     resources: list[str] = field(default_factory=lambda: ["cpu", "memory"])
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
 
-    def __post_init__(self) -> None:
-        for entry in self.exempt_namespaces:
-            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
-                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
 
-    def exempts(self, namespace: str) -> bool:
-        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
-
-
-plugin = Plugin(config=Settings)
+plugin = Plugin(config=Settings, exempt_namespaces_from="exemptNamespaces", existing_violations="allow")
 
 
 @plugin.validate(kinds.Pod, operations=["CREATE"])
 @plugin.validate(kinds.Pod.sub("resize"), operations=["UPDATE"])
 def has_requests(pod: Object, ctx: AdmissionContext) -> None:
-    if plugin.config.exempts(ctx.namespace):
-        return
-
-    existing = missing_requests(ctx.old) if ctx.old else set()
-    for container, resource in sorted(missing_requests(pod) - existing):
+    for container, resource in sorted(missing_requests(pod)):
         ctx.deny(f"container {container} must set resources.requests.{resource}")
 
 

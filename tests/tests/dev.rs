@@ -6,6 +6,7 @@ mod envtest;
 mod nodes;
 mod plugin;
 mod policies;
+mod policy_directory;
 mod rules;
 pub(crate) mod selection;
 

@@ -7,6 +7,7 @@ mod live;
 mod output;
 mod policies;
 mod python;
+mod request_reads;
 mod reuse;
 mod upgrade;
 mod writes;

@@ -148,6 +148,11 @@ fn a_policy() -> Result<()> {
 }
 
 #[test]
+fn a_policy_from_warnings_to_enforcement() -> Result<()> {
+    works("../policies")
+}
+
+#[test]
 fn a_request() -> Result<()> {
     let (blocks, mut m) = (read("follow-a-request")?, Machines::new(1, 2)?);
     m.bootstrap()?;

@@ -43,6 +43,8 @@ enum Comparison {
     Rego(versus::RegoOptions),
     /// Run kube-scheduler and `orlop attach` in turns on the same kube-apiserver
     Attach(versus::AttachOptions),
+    /// Create pods under many small policies on Orlop and Kubernetes, and measure CPU time and memory
+    ManyPolicies(versus::ManyPoliciesOptions),
 }
 
 fn existing_file(text: &str) -> Result<PathBuf> {
@@ -56,13 +58,14 @@ pub(crate) fn run(args: Args) -> Result<()> {
     if let Some(comparison) = comparison {
         ensure!(
             names.is_empty(),
-            "`versus`, `start`, `rego` and `attach` cannot be combined with other benchmarks"
+            "`versus`, `start`, `rego`, `attach` and `many-policies` cannot be combined with other benchmarks"
         );
         return match comparison {
             Comparison::Versus(options) => versus::run(binary, &options),
             Comparison::Start(options) => versus::run_start(binary, options),
             Comparison::Rego(options) => versus::run_rego(binary, &options),
             Comparison::Attach(options) => versus::run_attach(binary, options),
+            Comparison::ManyPolicies(options) => versus::run_many_policies(binary, &options),
         };
     }
 
@@ -105,6 +108,7 @@ mod tests {
             "store engine",
             "attach --scale 5 --rounds 2",
             "start --binary /bin/sh --rounds 3",
+            "many-policies --policies 5 --variants own-image,go --only-orlop",
             "--binary /bin/sh versus",
             "versus --binary /bin/sh --workloads spread,general",
         ] {
@@ -115,6 +119,7 @@ mod tests {
             "start --scale 5",
             "store --rounds 2",
             "--binary /",
+            "many-policies --policies 0",
             "versus --rounds 0",
             "versus --scale 101",
             "versus --workloads none",

@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/polling",
         "host/lib/preflight",
         "host/lib/quota",
+        "host/lib/reuse",
         "host/lib/serving",
         "host/lib/telemetry",
         "host/lib/tunnel",

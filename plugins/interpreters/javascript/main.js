@@ -21,6 +21,7 @@ export const lifecycle = { ...forward("init"), selfTest() {} };
 export const handler = forward("reconcile");
 export const reads = forward("paths");
 export const evaluations = forward("latest");
+export const requestReads = { latest: () => sdk.requestReads() };
 export const objects = forward("update");
 export const overlay = { filter: (number, delta) => sdk.overlay(number, delta) };
 

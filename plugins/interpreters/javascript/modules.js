@@ -7,6 +7,7 @@ import * as coroutines from "./coroutines.js";
 import { checkGenerator } from "./generators.js";
 import { RUNTIME } from "./lowering.js";
 import { NETWORK_ADVICE, NETWORK_MODULES } from "./network.mjs";
+import { State } from "./state.js";
 import { transform } from "./transform.js";
 
 const FORMAT = "orlop:files/1";
@@ -14,9 +15,13 @@ const NEWLINE = 10;
 /** `languages/javascript.rs` tries the same names, to find the files that belong to a plugin. */
 const SUFFIXES = ["", ".ts", ".js", ".json", "/index.ts", "/index.js"];
 
+/** Ends each script, which then returns a function that evaluates code among the script's variables. */
+const EVALUATOR = `;return (${RUNTIME}) => eval(${RUNTIME})`;
+const PACKAGES = "it imports npm packages, which may keep state";
+
 const asModule = (exports) => Object.defineProperty(exports, "__esModule", { value: true });
 
-/** Runs the main file, and returns its default export. */
+/** Runs the main file. `plugin` is its default export. */
 export function load(bytes) {
   const decode = (start, end) => new TextDecoder().decode(bytes.subarray(start, end));
   const header = bytes.indexOf(NEWLINE);
@@ -30,7 +35,7 @@ export function load(bytes) {
   const plugin = program.run(main).default;
   program.checkImports();
   for (const handler of reconcileHandlers) checkGenerator(handler);
-  if (plugin instanceof sdk.Plugin) return plugin;
+  if (plugin instanceof sdk.Plugin) return { plugin, findState: () => program.findState() };
   throw new sdk.PluginError(`${main} must end with \`export default plugin\``);
 }
 
@@ -39,6 +44,9 @@ class Program {
   #imports = [];
   #sdk = asModule({ ...sdk });
   #packages;
+  /** The scripts that have run. */
+  #scripts = [];
+  #state;
 
   constructor(files, bundle) {
     this.files = files;
@@ -49,6 +57,7 @@ class Program {
   run(file) {
     if (this.#modules.has(file)) return this.#modules.get(file).exports;
 
+    this.#state?.giveUp(`${file} is imported during a call`);
     const text = this.files[file].replace(/^\ufeff/, "");
     const module = { exports: {} };
     this.#modules.set(file, module);
@@ -60,9 +69,20 @@ class Program {
     } else {
       const { code, imports } = transform(file, text);
       this.#imports.push(...imports);
-      compile(file, code)(module, module.exports, (specifier) => this.#require(specifier, file), coroutines);
+      const require = (specifier) => this.#require(specifier, file);
+      const evaluate = compile(file, code, EVALUATOR)(module, module.exports, require, coroutines);
+      this.#scripts.push({ file, code, evaluate });
     }
     return module.exports;
+  }
+
+  findState() {
+    const exports = [...this.#modules].map(([file, module]) => [`an export of ${file}`, module]);
+    this.#state = new State(Object.fromEntries(exports), [this.#sdk, sdk.kinds, coroutines]);
+    if (this.#packages) this.#state.giveUp(PACKAGES);
+
+    this.#state.addScripts(this.#scripts);
+    return this.#state;
   }
 
   /** Rejects a misspelt import, which would otherwise be undefined until a handler uses it. */
@@ -99,6 +119,7 @@ class Program {
   }
 
   #runBundle() {
+    this.#state?.giveUp(PACKAGES);
     const module = { exports: { default: {} } };
     compile(undefined, this.bundle)(module, module.exports, () => this.#sdk);
     return module.exports.default;
@@ -112,10 +133,12 @@ function adviceFor(specifier) {
 }
 
 /** Turns a CommonJS module into a function. Errors name no place in a module without a `file`. */
-function compile(file, code) {
+function compile(file, code, ending = "") {
   const start = addSource(file, code);
   try {
-    return globalThis.eval(`${"\n".repeat(start)}(function (module, exports, require, ${RUNTIME}) {${code}\n})`);
+    return globalThis.eval(
+      `${"\n".repeat(start)}(function (module, exports, require, ${RUNTIME}) {${code}\n${ending}})`,
+    );
   } catch (error) {
     throw new SourceError(error, `${file ?? "the npm packages"}:${parserLine(error) - start}`);
   }

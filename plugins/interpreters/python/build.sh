@@ -19,4 +19,7 @@ mv "$work"/tools/tzdata* "$work"/tools/componentize_py-*.dist-info "$work/app/si
 # componentize-py would also link the packages of an active virtual environment.
 unset VIRTUAL_ENV
 PYTHONPATH="$work/tools" python3 "$work/tools/bin/componentize-py" --quiet --wit-path "$sources/wit" --world interpreter \
-    componentize --python-path "$work/app" --output target/interpreter.wasm orlop_interpreter
+    componentize --python-path "$work/app" --output "$work/interpreter.wasm" orlop_interpreter
+
+python3 "$sources/orlop_snapshot.py" "$work/interpreter.wasm"
+mv "$work/interpreter.wasm" target/interpreter.wasm

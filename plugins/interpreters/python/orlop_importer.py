@@ -3,7 +3,8 @@
 import io
 import marshal
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cached_property
 from importlib.machinery import ModuleSpec
 from importlib.util import decode_source
 from types import ModuleType
@@ -56,8 +57,12 @@ class Loader:
 
 
 class Finder:
-    def __init__(self, *roots: Root) -> None:
-        self._roots = roots
+    def __init__(self, roots: Callable[[], list[Root]]) -> None:
+        self._open_roots = roots
+
+    @cached_property
+    def _roots(self) -> list[Root]:
+        return self._open_roots()
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         stem = name.replace(".", "/")

@@ -9,10 +9,12 @@ from importlib.machinery import PathFinder
 from typing import Any
 
 import orlop_library
+import orlop_snapshot
 from componentize_py_types import Err
 from orlop_importer import Finder, Root, open_archive
 from orlop_program import Program
 from wit_world.exports import orlop_admission_plugin as admission
+from wit_world.exports import request_reads
 from wit_world.exports.evaluations import Evaluation, Failure, Lookup
 from wit_world.exports.handler import Condition, Outcome
 from wit_world.exports.orlop_scheduler_plugin import Explanation, Prepared, Reason, Synced
@@ -24,7 +26,6 @@ from orlop._output import printable
 _library = open_archive(orlop_library.archive(), "/python")
 _bundled = _library / "site-packages/"
 _sdk = Exports(log.log, metrics.observe, Err)
-orlop_library.preload()
 
 
 class Interpreter:
@@ -35,10 +36,12 @@ class Interpreter:
             raise Err(f"cannot read the program: {error}") from None
 
         sys.meta_path[sys.meta_path.index(PathFinder)] = Finder(
-            Root(_library, "/python/", ".pyc"),
-            Root(program.directory, "", hidden=program.main),
-            Root(program.directory / "site-packages/", ""),
-            Root(_bundled, "/python/"),
+            lambda: [
+                Root(_library, "/python/", ".pyc"),
+                Root(program.directory, "", hidden=program.main),
+                Root(program.directory / "site-packages/", ""),
+                Root(_bundled, "/python/"),
+            ]
         )
         _sdk.call("load", program.main, program.run)
 
@@ -62,9 +65,11 @@ class Handler:
         return Outcome(**outcome | {"conditions": [Condition(**fields) for fields in outcome["conditions"]]})
 
 
+_OUTCOMES = {case: getattr(admission, f"Outcome_{case.title()}") for case in ("allow", "deny", "ask", "fail")}
+
+
 def _verdict(case: str, value: bytes | str, warnings: list[str]) -> Any:
-    outcome = getattr(admission, f"Outcome_{case.title()}")(value)
-    return admission.Verdict(outcome, [admission.Message_Warning(warning) for warning in warnings])
+    return admission.Verdict(_OUTCOMES[case](value), [admission.Message_Warning(warning) for warning in warnings])
 
 
 class OrlopAdmissionPlugin:
@@ -73,6 +78,14 @@ class OrlopAdmissionPlugin:
 
     def validate(self, requests: list[Any]) -> list[Any]:
         return [_verdict(*verdict) for verdict in _sdk.call("admit", "validate", requests)]
+
+
+class RequestReads:
+    def latest(self) -> Any:
+        case, value = _sdk.request_reads()
+        if case == "unchanged":
+            return request_reads.Reads_Unchanged()
+        return request_reads.Reads_Paths(value) if case == "paths" else request_reads.Reads_Stateful(value)
 
 
 class OrlopSchedulerPlugin:
@@ -123,3 +136,9 @@ class Overlay:
 class Objects:
     def update(self, full: bool, changes: list[Any]) -> Any:
         return _sdk.call("update", full, changes)
+
+
+# The first look-up indexes the library's archive, which each instance would otherwise repeat.
+_bundled.exists()
+orlop_library.preload()
+orlop_snapshot.prepare()

@@ -1,6 +1,5 @@
 """Prepares the standard library while the interpreter is built, which is the only time that its files exist."""
 
-import gc
 import importlib
 import io
 import marshal
@@ -59,11 +58,3 @@ def preload() -> None:
 
     for name in _PRELOADED.split():
         importlib.import_module(name)
-
-    # The collector must not visit these objects, or each instance would copy their pages.
-    gc.collect()
-    gc.freeze()
-
-    # Overwrite freed memory, because the snapshot omits only zeros.
-    blocks = [bytearray(4096) for _ in range(4096)]
-    blocks.clear()

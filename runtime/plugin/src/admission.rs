@@ -1,14 +1,17 @@
 //! Bindings of `orlop:admission`.
 
+mod reads;
 mod recorded;
 
 use crate::error::PluginError;
-use crate::instance::{Slot, Store, World};
+use crate::instance::{Plugin, Slot, Store, World};
 use crate::manifest::admission::Phase;
 use crate::manifest::{Kind, Manifest};
 use crate::observer::ObservedCall;
 use crate::reserved_key;
+use reads::Reporter;
 use std::borrow::Cow;
+use std::slice;
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated")]
@@ -16,13 +19,43 @@ mod bindings {
 }
 
 pub use bindings::exports::orlop::admission::plugin::{Message, Outcome, Request, Verdict};
+pub use reads::{Report, RequestReads};
 pub use recorded::audit_annotation;
 
 /// The maximum number of requests in one call.
 pub const MAX_BATCH: usize = 64;
 
 /// World of admission plugins.
-pub struct AdmissionWorld(bindings::Admission);
+pub struct AdmissionWorld {
+    bindings: bindings::Admission,
+    reporter: Option<Reporter>,
+}
+
+/// A verdict, and what it depends on.
+pub struct Traced {
+    /// The plugin's verdict.
+    pub verdict: Verdict,
+    /// What the call has read.
+    pub report: Report,
+    /// Whether the call has used neither a clock nor random numbers, and has written no log line and no metric.
+    pub is_repeatable: bool,
+}
+
+impl Report {
+    /// Whether the call would have been the same with the whole objects. `sent` is what it got of them.
+    #[must_use]
+    pub fn is_exact(&self, sent: Option<&RequestReads>) -> bool {
+        sent.is_none_or(|sent| matches!(self, Self::Read(reads) if sent.covers(reads)))
+    }
+}
+
+impl Plugin<AdmissionWorld> {
+    /// Whether [`Slot::trace`] works.
+    #[must_use]
+    pub fn reports_reads(&self) -> bool {
+        self.exports(reads::INTERFACE)
+    }
+}
 
 impl World for AdmissionWorld {
     const KIND: Kind = Kind::Admission;
@@ -32,7 +65,8 @@ impl World for AdmissionWorld {
         instance: &wasmtime::component::Instance,
         _manifest: &Manifest,
     ) -> wasmtime::Result<Self> {
-        bindings::Admission::new(store, instance).map(Self)
+        let bindings = bindings::Admission::new(&mut *store, instance)?;
+        Ok(Self { bindings, reporter: Reporter::new(store, instance)? })
     }
 }
 
@@ -94,6 +128,44 @@ impl Slot<AdmissionWorld> {
         answer
     }
 
+    /// Calls the plugin with one request, and asks what it has read. If the objects have only the parts `sent`, and the
+    /// result is not [exact](Report::is_exact), the log lines of the call are discarded.
+    ///
+    /// # Errors
+    /// See [`Slot::call`].
+    pub fn trace(
+        &mut self,
+        phase: Phase,
+        request: &Request,
+        sent: Option<&RequestReads>,
+    ) -> Result<Traced, PluginError> {
+        self.begin_round(&request.attributes)?;
+        let requests = slice::from_ref(request);
+        let renamed = without_reserved_key(requests);
+
+        let call = |world: &AdmissionWorld, store: &mut Store| {
+            let verdicts = world.call(store, phase, &renamed)?;
+            let reporter =
+                world.reporter.as_ref().ok_or_else(|| wasmtime::Error::msg("it reports no reads"))?;
+            let report = reporter.latest(store)?;
+            if !report.is_exact(sent) {
+                store.data_mut().log.mute();
+            }
+            Ok((verdicts, report, store.data_mut().is_call_repeatable()))
+        };
+        let traced = self.call(call, |(verdicts, report, is_repeatable)| {
+            let verdict = checked(verdicts, phase, 1)?.pop().ok_or(PluginError::Gone)?;
+            Ok(Traced { verdict, report, is_repeatable })
+        });
+
+        let answer = traced.as_ref().map(|traced| slice::from_ref(&traced.verdict));
+        self.notify_observer(|| match phase {
+            Phase::Mutate => ObservedCall::Mutate(requests, answer),
+            Phase::Validate => ObservedCall::Validate(requests, answer),
+        });
+        traced
+    }
+
     fn admit(&mut self, phase: Phase, requests: &[Request]) -> Result<Vec<Verdict>, PluginError> {
         if let Some(request) = requests.first() {
             self.begin_round(&request.attributes)?;
@@ -109,7 +181,7 @@ impl Slot<AdmissionWorld> {
 
 impl AdmissionWorld {
     fn call(&self, store: &mut Store, phase: Phase, requests: &[Request]) -> wasmtime::Result<Vec<Verdict>> {
-        let guest = self.0.orlop_admission_plugin();
+        let guest = self.bindings.orlop_admission_plugin();
         store.data_mut().log.hold();
         let verdicts = match phase {
             Phase::Mutate => guest.call_mutate(&mut *store, requests),

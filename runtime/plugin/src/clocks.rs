@@ -1,8 +1,8 @@
 //! The wall clock, the monotonic clock and the timers of a guest.
 //!
 //! The wall clock is an input of a call. The host notices when it is read, so that a cache can drop the result and a
-//! shadow or a replay can repeat the call. The monotonic clock is not tracked, because language runtimes read it all the
-//! time.
+//! shadow or a replay can repeat the call. Many language runtimes read the monotonic clock all the time, so it matters
+//! only for plugins that report their reads.
 
 use crate::manifest::Manifest;
 use std::collections::BTreeMap;
@@ -57,6 +57,7 @@ struct Call {
     wall: Option<Duration>,
     /// The first reading of the host's monotonic clock, less the sleep before it.
     monotonic: Option<Duration>,
+    has_read_monotonic: bool,
     slept: Duration,
     /// How long the call may sleep in total.
     max_sleep: Duration,
@@ -123,6 +124,11 @@ impl Clocks {
         self.call.wall.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
     }
 
+    /// Whether the latest call has read a clock.
+    pub(crate) const fn was_used(&self) -> bool {
+        self.call.wall.is_some() || self.call.has_read_monotonic
+    }
+
     /// Reads the wall clock.
     pub(crate) fn wall(&mut self) -> Duration {
         let time = self.call.wall.unwrap_or_else(|| self.time_of_call());
@@ -153,6 +159,7 @@ impl Clocks {
 
     /// Reads the monotonic clock.
     pub(crate) fn monotonic(&mut self) -> Duration {
+        self.call.has_read_monotonic = true;
         match self.mode {
             ClockMode::Real | ClockMode::Running => self.elapsed(),
             ClockMode::Rounds => self.first_monotonic() + self.call.slept,

@@ -140,6 +140,14 @@ impl HostState {
         self.limiter.memory()
     }
 
+    /// Whether the running call has used nothing but its arguments, and has had no effect but its result.
+    pub(crate) fn is_call_repeatable(&mut self) -> bool {
+        wasi::flush(self);
+        let has_used_wasi =
+            self.wasi.as_ref().is_some_and(|wasi| wasi.clocks.was_used() || wasi.random.was_used());
+        !has_used_wasi && self.log.is_empty() && self.samples.is_empty()
+    }
+
     fn begin_call(&mut self) {
         if let Some(wasi) = &mut self.wasi {
             wasi.random.begin_call(self.next_seed.take());
@@ -274,6 +282,12 @@ impl<W: World> Plugin<W> {
     #[must_use]
     pub fn clock_reads(&self) -> u64 {
         self.clock_reads.load(Ordering::Acquire)
+    }
+
+    /// Whether its calls are being recorded.
+    #[must_use]
+    pub fn is_observed(&self) -> bool {
+        self.observer.as_ref().is_some_and(|observer| observer.listens(&self.name))
     }
 
     /// Adds an error that the host observed to the plugin's log.
@@ -711,7 +725,7 @@ impl<W: World> Slot<W> {
     }
 
     pub(crate) fn is_observed(&self) -> bool {
-        self.plugin.observer.as_ref().is_some_and(|observer| observer.listens(&self.plugin.name))
+        self.plugin.is_observed()
     }
 
     /// Reports a call and its result to the observer, if it is listening.
@@ -737,6 +751,12 @@ impl<W: World> Slot<W> {
     pub fn mute_next_call(&mut self) -> Result<(), PluginError> {
         self.instance()?.0.store.data_mut().log.mute();
         Ok(())
+    }
+
+    /// Returns the bytes of linear memory that its instance holds, or 0 if it has none.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.instance.as_ref().map_or(0, Instance::memory_bytes)
     }
 
     /// Drops the instance and its memory. The next call creates a new one.

@@ -54,6 +54,11 @@ impl Log {
         self.call.object = Some(object);
     }
 
+    /// Whether the call has logged nothing, even if it is muted.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.call.problems + self.call.others == 0
+    }
+
     /// Discards the lines that are held, and all further ones until the end of the next call.
     pub(crate) const fn mute(&mut self) {
         self.call.is_muted = true;

@@ -11,6 +11,7 @@ mod filter;
 pub(crate) mod kinds;
 mod matching;
 mod omissions;
+pub mod policy;
 pub mod scheduler;
 
 use crate::limits::Limits;
@@ -408,6 +409,7 @@ impl Manifest {
         }
         if let Some(section) = &self.admission {
             section.check()?;
+            section.policy.check(self.config_schema.as_ref())?;
         }
         Ok(())
     }

@@ -43,6 +43,10 @@ impl Samples {
         Self { manifest, samples: Vec::new() }
     }
 
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.samples.is_empty()
+    }
+
     pub(crate) fn take(&mut self) -> Vec<Sample> {
         std::mem::take(&mut self.samples)
     }

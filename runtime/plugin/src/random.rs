@@ -65,6 +65,11 @@ impl Random {
         self.call.as_ref().map(|sequence| sequence.seed)
     }
 
+    /// Whether the latest call may have drawn numbers.
+    pub(crate) fn was_used(&self) -> bool {
+        self.call.as_ref().or(self.fixed.as_ref()).is_some_and(|sequence| sequence.drawn > 0)
+    }
+
     /// Fails if the operating system provides no entropy.
     pub(crate) fn draw(&mut self) -> Result<[u8; 32], Unspecified> {
         if let Some(sequence) = self.call.as_mut().or(self.fixed.as_mut()) {

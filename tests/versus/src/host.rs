@@ -95,6 +95,10 @@ impl Host {
         self.processes.iter().map(Process::resident_mib).sum()
     }
 
+    pub(crate) fn proportional_mib(&self) -> Result<f64> {
+        self.processes.iter().map(Process::proportional_mib).sum()
+    }
+
     /// The sum of the processes' peaks, which need not have been at the same time.
     pub(crate) fn peak_resident_mib(&self) -> Result<f64> {
         self.processes.iter().map(Process::peak_resident_mib).sum()

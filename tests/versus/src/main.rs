@@ -1,5 +1,5 @@
 //! Runs the same workloads on Orlop and Kubernetes in turns, and prints a Markdown table. Run by
-//! `cargo xtask bench versus`, `start`, `rego` and `attach`.
+//! `cargo xtask bench versus`, `start`, `rego`, `attach` and `many-policies`.
 //!
 //! Invariant: `workloads` does not know which system it measures.
 #![forbid(unsafe_code)]
@@ -11,6 +11,7 @@ mod extensions;
 mod host;
 mod kubernetes;
 mod limit;
+mod many_policies;
 mod objects;
 mod options;
 mod orlop;
@@ -42,6 +43,8 @@ enum Benchmark {
     Rego(rego::Args),
     /// Measure kube-scheduler and `orlop attach` on the same API server
     Attach(attach::Args),
+    /// Measure the cost of creating pods under many small policies
+    ManyPolicies(many_policies::Args),
 }
 
 #[derive(clap::Args)]
@@ -101,6 +104,7 @@ async fn run(benchmark: &Benchmark) -> Result<()> {
         Benchmark::Start(args) => start::run(args).await,
         Benchmark::Rego(args) => rego::run(args).await,
         Benchmark::Attach(args) => attach::run(args).await,
+        Benchmark::ManyPolicies(args) => many_policies::run(args).await,
     }
 }
 

@@ -70,6 +70,26 @@ pub(crate) fn distinct_pod(index: usize) -> Value {
     pod
 }
 
+/// A distinct pod of about 52 KB.
+pub(crate) fn large_pod(index: usize) -> Value {
+    let variable =
+        |n| json!({"name": format!("SETTING_{n:04}"), "value": format!("value-{index:05}-{n:06}")});
+    let mut pod = distinct_pod(index);
+    *first_container(&mut pod, "env") = (0..970).map(variable).collect();
+    pod
+}
+
+/// A distinct pod whose image no other pod has.
+pub(crate) fn own_image_pod(index: usize) -> Value {
+    let mut pod = distinct_pod(index);
+    *first_container(&mut pod, "image") = format!("example.com/job-{index}:1").into();
+    pod
+}
+
+fn first_container<'a>(pod: &'a mut Value, field: &str) -> &'a mut Value {
+    &mut pod["spec"]["containers"][0][field]
+}
+
 pub(crate) fn spread_pod() -> Value {
     let mut pod = identical_pod();
     pod["spec"]["topologySpreadConstraints"] = json!([{

@@ -1,5 +1,5 @@
-//! The options of `cargo xtask bench versus`, `start`, `rego` and `attach`. xtask includes this file, to reject bad
-//! options before it builds anything.
+//! The options of `cargo xtask bench versus`, `start`, `rego`, `attach` and `many-policies`. xtask includes this file,
+//! to reject bad options before it builds anything.
 
 use anyhow::{Result, ensure};
 use clap::{ValueEnum, value_parser};
@@ -81,6 +81,58 @@ pub(crate) struct AttachOptions {
     /// Directory with etcd, kube-apiserver, kube-controller-manager and kube-scheduler, instead of conda-forge's
     #[arg(long, value_name = "DIR", value_parser = kubernetes_directory)]
     pub(crate) kubernetes: Option<PathBuf>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ManyPoliciesOptions {
+    /// Comma-separated variants, each of which runs on a new cluster
+    #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = "none,shared-image,own-image")]
+    pub(crate) variants: Vec<Variant>,
+    /// Number of policies
+    #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) policies: u16,
+    /// Number of pods to create
+    #[arg(long, value_name = "COUNT", default_value_t = 600, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) pods: u16,
+    /// Measure only Orlop
+    #[arg(long, conflicts_with = "kubernetes")]
+    pub(crate) only_orlop: bool,
+    /// Directory with etcd, kube-apiserver, kube-controller-manager and kube-scheduler, instead of conda-forge's
+    #[arg(long, value_name = "DIR", value_parser = kubernetes_directory)]
+    pub(crate) kubernetes: Option<PathBuf>,
+}
+
+impl ManyPoliciesOptions {
+    pub(crate) fn measures_kubernetes(&self, variant: Variant) -> bool {
+        use Variant::{LargePod, LargePodNone, None, OwnImage, SharedImage};
+        !self.only_orlop && matches!(variant, None | SharedImage | OwnImage | LargePodNone | LargePod)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Variant {
+    /// Distinct pods that share an image, without a policy
+    None,
+    /// Those pods under policies that read a label and the images: in Python on Orlop, and in CEL on Kubernetes
+    SharedImage,
+    /// The same, but every pod has its own image
+    OwnImage,
+    /// Pods of 52 KB, without a policy
+    LargePodNone,
+    /// Those pods under one policy that reads one label
+    LargePod,
+    /// Like shared-image, in CEL. This variant and the following ones run only on Orlop
+    Cel,
+    /// Like shared-image, in TypeScript
+    Typescript,
+    /// Like shared-image, in Go
+    Go,
+    /// Like shared-image, in Rego
+    Rego,
+    /// Python policies that each add a label
+    Mutate,
+    /// Python policies that each look up a ConfigMap
+    Lookup,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

@@ -59,6 +59,11 @@ impl Process {
         mib(&fs::read_to_string(format!("/proc/{}/status", self.pid()))?, "VmRSS")
     }
 
+    /// The proportional set size, which counts a page once however many instances map it.
+    pub(crate) fn proportional_mib(&self) -> Result<f64> {
+        mib(&fs::read_to_string(format!("/proc/{}/smaps_rollup", self.pid()))?, "Pss")
+    }
+
     pub(crate) fn peak_resident_mib(&self) -> Result<f64> {
         mib(&fs::read_to_string(format!("/proc/{}/status", self.pid()))?, "VmHWM")
     }

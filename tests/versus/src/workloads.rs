@@ -93,7 +93,12 @@ async fn pods(cluster: &Cluster, size: Size, title: &str, pod: fn(usize) -> Valu
     Ok(samples)
 }
 
-fn requests(collection: &str, scheduler: &str, count: usize, pod: fn(usize) -> Value) -> Vec<Request> {
+pub(crate) fn requests(
+    collection: &str,
+    scheduler: &str,
+    count: usize,
+    pod: fn(usize) -> Value,
+) -> Vec<Request> {
     let request = |index| {
         let mut pod = pod(index);
         pod["spec"]["schedulerName"] = scheduler.into();

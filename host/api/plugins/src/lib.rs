@@ -2,7 +2,7 @@
 //!
 //! A user writes a [`Plugin`]. The plugin manager records each version of it in a [`PluginRevision`], and reports in
 //! [`PluginStatus`]. Large modules are stored in [`PluginChunk`]s. [`PluginPolicy`] and [`SchedulerProfile`] configure the
-//! plugins, and share [`PolicyStatus`].
+//! plugins, and share [`PolicyStatus`]. A [`PolicyException`] exempts objects from admission plugins.
 //!
 //! These types describe what is stored, and validate nothing. A Plugin with a wrong spec is still readable, so that its
 //! status can say what is wrong; see [`Unchecked`]. `orlop-plugin-set` validates a spec and reads its module.
@@ -12,6 +12,7 @@
 
 pub mod annotations;
 mod condition;
+mod exception;
 pub mod labels;
 mod plugin;
 mod policy;
@@ -23,6 +24,7 @@ mod tests;
 mod unchecked;
 
 pub use condition::{Condition, ConditionReason, ConditionType};
+pub use exception::{ExceptedObject, ExceptionSpec, POLICY_EXCEPTIONS, PolicyException};
 pub use plugin::Plugin;
 pub use policy::{PluginPolicy, PolicyStatus, ProfileRemark, RemarkReason, SchedulerProfile};
 pub use revision::{PluginChunk, PluginRevision, RevisionSignature, RevisionSpec, RevisionStatus};

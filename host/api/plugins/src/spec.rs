@@ -44,6 +44,14 @@ pub struct StoredSpec {
     pub namespace_selector: Option<Value>,
     /// A label selector for the objects of requests.
     pub object_selector: Option<Value>,
+    /// `Deny` or `Warn`.
+    pub mode: Option<String>,
+    /// `Warn`, `Deny` or `Ignore`.
+    pub workloads: Option<String>,
+    /// `Deny` or `Allow`.
+    pub existing_violations: Option<String>,
+    /// See [`Self::exempt_namespaces`].
+    pub exempt_namespaces: Option<Unchecked<Vec<String>>>,
     /// See [`Self::endpoints`].
     pub endpoints: Option<Unchecked<Vec<Unchecked<EndpointRef>>>>,
     /// An `orlop_plugin_set::rollout::Rollout`.
@@ -75,6 +83,12 @@ impl StoredSpec {
     #[must_use]
     pub fn namespaces(&self) -> Option<&BTreeSet<String>> {
         self.namespaces.as_ref()?.valid()
+    }
+
+    /// The names and patterns of the namespaces that an admission plugin does not check.
+    #[must_use]
+    pub fn exempt_namespaces(&self) -> Option<&[String]> {
+        self.exempt_namespaces.as_ref()?.valid().map(Vec::as_slice)
     }
 
     /// The settings of the continuous audit, if it is enabled.

@@ -208,6 +208,17 @@ pub struct Origin<'a> {
     pub side_effects: SideEffects,
 }
 
+/// Where the pod or the workload of an admission request has its image pull secrets. The names are not validated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PullSecrets {
+    /// The request's namespace, even if [`Origin::namespace`] is another one.
+    pub namespace: String,
+    /// The pod's `imagePullSecrets`.
+    pub names: Vec<String>,
+    /// The pod's ServiceAccount, which can name more.
+    pub service_account: String,
+}
+
 /// Answers the queries of one plugin revision that leave the cluster.
 ///
 /// Implementations must limit their time, and be cancel-safe.
@@ -218,4 +229,10 @@ pub trait Outbound: Send + Sync + 'static {
 
     /// Looks up an image in a granted registry.
     async fn image(&self, query: &Image, origin: Origin<'_>) -> Outcome;
+
+    /// Looks up an image for a pod or a workload. An implementation that calls registries must also try the pull secrets,
+    /// and must not reuse their results for another namespace.
+    async fn pod_image(&self, query: &Image, origin: Origin<'_>, _secrets: &PullSecrets) -> Outcome {
+        self.image(query, origin).await
+    }
 }

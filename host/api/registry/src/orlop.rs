@@ -10,6 +10,7 @@ mod pluginchunks;
 mod pluginrevisions;
 mod plugins;
 mod policies;
+mod policyexceptions;
 mod queuedjobs;
 mod queueusages;
 mod schedulinghistories;
@@ -80,6 +81,9 @@ pub(crate) fn rows() -> Vec<Resource> {
                 stream("recording", PluginStream::Recording, &["create"]),
                 Subresource::status(),
             ]),
+        Resource::new(GROUP, "policyexceptions", "PolicyException", policyexceptions::PolicyExceptions)
+            .cluster()
+            .stored_at("orlop.dev/policyexceptions"),
         Resource::new(GROUP, "queuedjobs", "QueuedJob", queuedjobs::QueuedJobs)
             .short(&["qj"])
             .stored_at("orlop.dev/queuedjobs")

@@ -54,6 +54,8 @@ pub enum Guard {
     Binding,
     /// The permissions that `spec.grants` gives to the module and configuration in the same spec.
     Grants,
+    /// Exempting objects from the Plugins in `spec.policies`, which is like changing them.
+    Exception,
     /// Approving or signing a certificate.
     CertificateRequest,
     /// Admin access to devices that others use, requested by a claim or its template.

@@ -15,6 +15,7 @@ pub mod plugin_chunks;
 pub mod plugin_grants;
 mod pod_cidrs;
 pub mod pods;
+pub mod policy_exceptions;
 pub mod policy_status;
 pub(crate) mod queues;
 pub(crate) mod resource_claims;

@@ -9,7 +9,7 @@ mod upgrade;
 use super::cluster::read_only_options;
 use super::config::ConfigError;
 use super::dry_run::{self, DryRunError};
-use super::server_kind::require_orlop;
+use super::server_kind::{is_kubernetes, require_orlop};
 use super::{ApiAccess, Effect, Output, block_on};
 use anyhow::{Result, bail, ensure};
 use orlop_doctor::notes::{Note, PolicyProblems, Run};
@@ -128,6 +128,12 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
 
     let target = target(args.api.data_dir(), &kubeconfigs).await;
     if let Ok(Target { client: Some(Ok(client)), .. }) = &target {
+        if !args.probe
+            && is_kubernetes(client).await
+            && let Some(report) = orlop_doctor::examine_attached(client).await
+        {
+            return Ok(report);
+        }
         require_orlop(client, "`orlop doctor`").await?;
     }
 

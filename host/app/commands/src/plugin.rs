@@ -10,8 +10,10 @@ mod apply;
 mod audit;
 mod author;
 mod catalog;
+mod check;
 mod connection;
 mod delete;
+mod directory;
 mod dry_run;
 mod faults;
 pub(super) mod finalizers;
@@ -20,6 +22,7 @@ mod inspect;
 mod interpreters;
 mod list;
 pub(crate) mod module;
+mod policy_flags;
 mod profiles;
 mod rbac;
 mod registry;
@@ -85,7 +88,15 @@ pub(crate) enum PluginCommand {
     ///
     /// A module replaces a built-in plugin only if its manifest has the same kind and name, such as `NodeAffinity`. Any
     /// other module is rejected under the name of a built-in plugin.
+    ///
+    /// A directory that is not one plugin is a directory of policies: source files, projects, modules, and files with
+    /// Plugin objects or PolicyExceptions. All are built first. One that the cluster refuses does not stop the others.
     Apply(Box<ApplyArgs>),
+    /// Check manifests against a directory of policies, without a cluster
+    ///
+    /// The objects are created in an empty API server in memory, which has the built-in admission plugins and these
+    /// policies. A workload is denied if its pods would be.
+    Check(check::CheckArgs),
     /// List the ready plugins that come with Orlop, install one, or copy its source
     Catalog(catalog::CatalogArgs),
     /// Enable a scheduler plugin in a scheduler profile
@@ -316,7 +327,7 @@ pub(crate) struct DiffArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ApplyArgs {
-    /// Source file, directory, module (optionally gzip-compressed), or oci://REFERENCE
+    /// Source file, project, directory of policies, module (optionally gzip-compressed), or oci://REFERENCE
     file: PathBuf,
     /// Name of the Plugin object [default: the existing object of this plugin, or a name derived from the manifest]
     #[arg(long)]
@@ -351,6 +362,8 @@ pub(crate) struct ApplyArgs {
     /// Remove the confinement, so that the plugin and its grants apply to the whole cluster
     #[arg(long, conflicts_with = "namespaces")]
     all_namespaces: bool,
+    #[command(flatten)]
+    policy: policy_flags::PolicyArgs,
     /// Run this module in shadow mode until `orlop plugin promote`, within the budgets of `spec.rollout`: its decisions are compared but not used
     #[arg(long)]
     shadow: bool,
@@ -493,6 +506,7 @@ pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
         PluginCommand::Record(args) => block_on(streams::record(args)),
         PluginCommand::Logs(args) => block_on(streams::logs(args)),
         PluginCommand::Apply(args) => block_on(apply::apply(*args)),
+        PluginCommand::Check(args) => check::run(&args),
         PluginCommand::Catalog(args) => catalog::run(args),
         PluginCommand::List(args) => block_on(list::list(args)),
         PluginCommand::Interpreters(args) => block_on(interpreters::run(args)),

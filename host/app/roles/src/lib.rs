@@ -2,6 +2,7 @@
 //! a development cluster ([`dev`]), or a plugin host for an existing Kubernetes cluster ([`attach`]).
 
 pub mod address;
+pub mod admission_only;
 pub mod agent;
 mod api_server;
 pub mod attach;

@@ -1,24 +1,29 @@
 //! The admission chain: the linked active plugins in call order, with their rules.
 
 use super::context::ContextSource;
-use super::matching;
+use super::instances::Instances;
 use super::memo::Memo;
 use super::probe::{KnownGood, own_size};
 use super::resolver::Resolver;
+use super::reuse::Reuse;
 use super::shares::SharedList;
 use super::trial::Trial;
 use super::verdicts::{self, Effect};
+use super::{immutable, matching, workloads};
 use orlop_apimachinery::Gvr;
-use orlop_client::Confinement;
 use orlop_client::admission::{AdmissionRequest, Operation, is_of_plugins};
 use orlop_plugin::admission::{AdmissionWorld, Request, Verdict};
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
+use orlop_plugin::manifest::policy::Workloads;
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime};
+use orlop_plugin_set::exceptions::PluginExceptions;
 use orlop_plugin_set::health::PROBE_BYTES;
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::policy::admission::is_on_by_default;
 use orlop_plugin_set::selection::Selection;
+use orlop_plugin_set::settings::PolicySettings;
 use orlop_plugin_set::{ActivePlugin, PluginSet};
+use orlop_types::resources::PODS;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -29,8 +34,6 @@ pub(super) struct Chain {
     set: Arc<PluginSet>,
     policy: Option<Arc<PluginPolicy>>,
     links: Vec<Arc<Link>>,
-    /// The revisions of the whole chain, even if this is [a part](Self::part) of it.
-    revisions: Arc<[u64]>,
     shared_lists: Vec<SharedList>,
     /// The plugins with `queries` that decide requests.
     readers: Vec<Arc<Link>>,
@@ -46,10 +49,14 @@ pub(super) struct Link {
     /// The active revision, or the candidate if there is none yet.
     pub(super) active: Arc<ActivePlugin>,
     pub(super) plugin: Arc<Plugin<AdmissionWorld>>,
-    /// Cached verdicts, used only if the manifest allows that.
+    pub(super) instances: Arc<Instances>,
+    /// Cached verdicts, used only if the manifest allows that or the plugin reports its reads.
     pub(super) memo: Arc<Memo>,
+    pub(super) reuse: Arc<Reuse>,
     pub(super) known_good: Arc<KnownGood>,
     pub(super) selection: Selection,
+    pub(super) settings: PolicySettings,
+    pub(super) exceptions: PluginExceptions,
     /// Set if the manifest has `queries`.
     pub(super) resolver: Option<Arc<Resolver>>,
     /// Whether there is only a candidate and no active revision.
@@ -82,16 +89,15 @@ impl Chain {
             .into_iter()
             .filter_map(|(plugin, idle)| {
                 let trial = set.candidates.get(&plugin.object).and_then(|candidate| {
-                    let link = Link::new(runtime, context, &candidate.plugin, previous)?;
+                    let link = Link::new(runtime, context, &set, &candidate.plugin, previous)?;
                     Some(Arc::new(Trial { candidate: candidate.clone(), link: Arc::new(link) }))
                 });
-                Some(Arc::new(Link { idle: *idle, trial, ..Link::new(runtime, context, plugin, previous)? }))
+                let link = Link::new(runtime, context, &set, plugin, previous)?;
+                Some(Arc::new(Link { idle: *idle, trial, ..link }))
             })
             .collect();
 
-        let candidates = links.iter().filter_map(|link| Some(&link.trial.as_ref()?.link));
-        let revisions = links.iter().chain(candidates).map(|link| link.active.revision).collect();
-        let empty = Self { set, policy: Some(policy), revisions, ..Self::default() };
+        let empty = Self { set, policy: Some(policy), ..Self::default() };
         Self { is_external: false, ..empty.part(links.clone(), &links) }
     }
 
@@ -101,12 +107,10 @@ impl Chain {
         let readers = active.clone().filter(|link| link.resolver.is_some()).cloned().collect();
         let shared_lists = active.flat_map(|link| SharedList::of_plugin(link)).collect();
 
-        let revisions = self.revisions.clone();
         Self {
             set: self.set.clone(),
             policy: self.policy.clone(),
             links,
-            revisions,
             shared_lists,
             readers,
             is_external: true,
@@ -125,10 +129,6 @@ impl Chain {
         self.built_ins.get_or_init(|| Arc::new(self.only(links()))).clone()
     }
 
-    pub(super) fn has_revision(&self, revision: u64) -> bool {
-        self.revisions.contains(&revision)
-    }
-
     pub(super) fn is_of(&self, set: &Arc<PluginSet>, policy: &Arc<PluginPolicy>) -> bool {
         Arc::ptr_eq(&self.set, set) && self.policy.as_ref().is_some_and(|p| Arc::ptr_eq(p, policy))
     }
@@ -137,6 +137,13 @@ impl Chain {
     pub(super) fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
         self.links.iter().any(|link| link.handles(operation, gvr, subresource))
             || self.fills_shared_list(operation, gvr)
+            || self.checks_template(operation, gvr, subresource)
+    }
+
+    /// Whether such requests have a pod template that a policy checks.
+    pub(super) fn checks_template(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
+        workloads::has_template(operation, gvr, subresource)
+            && self.links.iter().any(|link| link.checks_templates())
     }
 
     pub(super) fn fills_shared_list(&self, operation: Operation, gvr: &Gvr) -> bool {
@@ -165,6 +172,7 @@ impl Link {
     fn new(
         runtime: &Runtime,
         context: &ContextSource,
+        set: &PluginSet,
         active: &Arc<ActivePlugin>,
         previous: &Chain,
     ) -> Option<Self> {
@@ -179,10 +187,7 @@ impl Link {
             active.health.recent.inherit(&predecessor.active.health.recent);
         }
 
-        // The selectors were validated during staging.
-        let mut selection = active.facts.spec.selection().unwrap_or_default();
-        selection.confinement = Confinement::new(active.namespaces());
-
+        let selection = active.selection();
         let resolver = before.and_then(|link| link.resolver.clone()).or_else(|| {
             let declared = active.manifest().queries.as_ref()?;
             let tables = context.tables(selection.confinement.clone());
@@ -202,7 +207,15 @@ impl Link {
         match before.map_or_else(link, |before| Ok(before.plugin.clone())) {
             Ok(plugin) => Some(Self {
                 active: active.clone(),
+                instances: before.map_or_else(
+                    || Arc::new(Instances::new(plugin.clone(), active.health.clone())),
+                    |link| link.instances.clone(),
+                ),
+                reuse: before
+                    .map_or_else(|| Arc::new(Reuse::new(plugin.reports_reads())), |link| link.reuse.clone()),
                 plugin,
+                settings: active.policy_settings(),
+                exceptions: set.exceptions.for_plugin(&active.object),
                 memo: before.map(|link| link.memo.clone()).unwrap_or_default(),
                 known_good: before.map(|link| link.known_good.clone()).unwrap_or_default(),
                 selection,
@@ -226,6 +239,29 @@ impl Link {
     /// Whether it runs again after a custom plugin's change. Only a replacement can have the name of a built-in plugin.
     pub(super) fn is_reinvoked(&self) -> bool {
         self.active.builtin || is_on_by_default(self.active.name())
+    }
+
+    /// Whether its denials name it, and do not end the chain.
+    pub(super) fn is_policy(&self) -> bool {
+        !self.is_reinvoked()
+    }
+
+    /// Whether it is a policy for new pods that also checks the templates of workloads.
+    pub(super) fn checks_templates(&self) -> bool {
+        let checks_pods = |manifest: &AdmissionManifest| {
+            manifest.phases.contains(&Phase::Validate)
+                && !manifest.nodes_only
+                && manifest.rules.iter().any(|it| rule(it, Operation::Create, &PODS, ""))
+        };
+        self.is_policy()
+            && self.decides()
+            && self.settings.workloads != Workloads::Ignore
+            && self.manifest().is_some_and(checks_pods)
+    }
+
+    /// Whether verdicts are reused by what the plugin has read. A recording needs every call.
+    pub(super) fn reuses(&self) -> bool {
+        self.reuse.is_active() && !self.plugin.is_observed()
     }
 
     /// Whether it is one of the plugins that restrict nodes and the control plane in the first place.
@@ -287,10 +323,10 @@ impl Link {
     /// Reads a verdict. The patches of built-in plugins are not checked, because that would slow down most requests.
     pub(super) fn read(&self, request: &AdmissionRequest, verdict: &Verdict) -> Result<Effect, PluginError> {
         if self.active.builtin {
-            verdicts::read(request, verdict)
-        } else {
-            verdicts::read_checked(request, verdict)
+            return verdicts::read(request, verdict);
         }
+        let (denial, patched) = verdicts::read_checked(request, verdict)?;
+        Ok((denial, patched.and_then(|patched| immutable::without_forbidden_changes(request, patched))))
     }
 
     /// Whether a `required` context is missing, so that the plugin must not be called.
@@ -327,6 +363,7 @@ impl Link {
                 m.phases.contains(&phase)
                     && matching::receives(&m.rules, m.nodes_only, &self.selection, request)
             })
+            && self.exceptions.find(request).is_none()
     }
 }
 

@@ -5,6 +5,7 @@ use super::chain::Link;
 use super::context::{ContextSource, Seen};
 use orlop_apimachinery::Gvr;
 use orlop_client::admission::{Grounds, Operation};
+use orlop_plugin::manifest::policy::Mode;
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::{PluginSet, PluginSets};
 use std::sync::{Arc, Weak};
@@ -33,7 +34,7 @@ impl Snapshot {
     ) -> Option<Self> {
         let (set, policy) = (admission.sets.borrow().clone(), admission.policy.borrow().clone());
         let chain = admission.chain();
-        if chain.fills_shared_list(operation, gvr) {
+        if chain.fills_shared_list(operation, gvr) || chain.checks_template(operation, gvr, subresource) {
             return None;
         }
 
@@ -47,6 +48,8 @@ impl Snapshot {
                 link.memoizes()
                     && link.resolver.is_none()
                     && link.trial.is_none()
+                    && link.exceptions.is_empty()
+                    && link.settings.mode == Mode::Deny
                     && link.selection.is_everything()
             })?;
             links.push((Arc::downgrade(link), link.plugin.clock_reads()));

@@ -3,14 +3,16 @@
 //! That server applies the failure policy when this process is unreachable, so each plugin is registered with its own
 //! rules, and each call names the plugins that it is for.
 
-use super::chain::Link;
-use super::{PluginAdmission, trial, unavailable};
+use super::chain::{Chain, Link};
+use super::violations::Ruling;
+use super::{PluginAdmission, trial, unavailable, worker, workloads};
 use futures::future::BoxFuture;
 use orlop_client::admission::{AdmissionRequest, Verdict};
 use orlop_plugin::Kind;
 use orlop_plugin::manifest::admission::{Phase, Rule};
+use orlop_plugin::manifest::policy::{Mode, Workloads};
 use orlop_plugin_set::scope::Scope;
-use orlop_plugin_set::{PluginProvider, PluginSets};
+use orlop_plugin_set::{FailurePolicy, PluginProvider, PluginSets};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,6 +29,8 @@ pub enum Purpose {
     Candidate,
     /// They add to a list of all namespaces that it reads.
     Shares,
+    /// They have a pod template, and it checks pods.
+    Workloads,
 }
 
 /// Requests that the API server must send for one plugin.
@@ -113,7 +117,9 @@ impl AdmissionHooks {
         }
 
         let mut hooks = self.manager.hooks();
-        hooks.extend(self.admission.chain().links().iter().filter_map(|link| shares(link)));
+        let chain = self.admission.chain();
+        hooks.extend(chain.links().iter().filter_map(|link| shares(link)));
+        hooks.extend(chain.links().iter().filter_map(|link| templates(link)));
         Some(hooks)
     }
 
@@ -185,24 +191,77 @@ impl AdmissionHooks {
                     link.wants(call.phase, request)
                         && admission.selects_namespace(&link.selection, request).await
                 }
-                Purpose::Plugin | Purpose::Shares => false,
+                Purpose::Plugin | Purpose::Shares | Purpose::Workloads => false,
             };
             if !is_called_elsewhere {
                 links.push(link);
             }
         }
         let part = Arc::new(match call.purpose {
-            Purpose::Plugin | Purpose::Optional | Purpose::Candidate => chain.part(links, &[]),
+            Purpose::Plugin | Purpose::Optional | Purpose::Candidate => chain.part(links.clone(), &[]),
             Purpose::Shares => chain.part(Vec::new(), &links),
+            Purpose::Workloads => chain.part(Vec::new(), &[]),
         });
+        let whole = || Arc::new(chain.part(chain.links().to_vec(), &[]));
 
         let requests = std::slice::from_mut(request);
-        let mut verdicts = match call.phase {
-            Phase::Mutate => admission.mutate_with(part, requests, rejections).await,
-            Phase::Validate => admission.validate_with(part, requests, rejections).await,
-        };
-        verdicts.pop().filter(|verdict| verdict.denied != unavailable().denied)
+        let mut ruling =
+            admission.rule(call.phase, worker::Purpose::Decision, part.clone(), requests).await.pop()?;
+        if call.purpose == Purpose::Workloads {
+            admission.check_template(&whole(), &links, request, &mut ruling).await;
+        }
+        ruling.record(request);
+        if call.phase == Phase::Validate && ruling.is_denied_by_policy() {
+            self.add_other_denials(&whole(), request, &mut ruling).await;
+        }
+
+        let mut verdict = rejections.apply(vec![ruling.into_verdict(request)]).pop()?;
+        if call.phase == Phase::Validate {
+            admission.charge(&part, request, &mut verdict);
+        }
+        Some(verdict).filter(|verdict| verdict.denied != unavailable().denied)
     }
+
+    /// The API server shows the client only one webhook's denial, so each one lists those of all policies.
+    async fn add_other_denials(
+        &self,
+        chain: &Arc<Chain>,
+        request: &mut AdmissionRequest,
+        ruling: &mut Ruling,
+    ) {
+        let mut links = chain.links().to_vec();
+        links.retain(|link| !ruling.findings.iter().any(|it| it.plugin.object == link.active.object));
+        let others = Arc::new(chain.only(links.clone()));
+
+        let requests = std::slice::from_mut(request);
+        let mut rulings =
+            self.admission.rule(Phase::Validate, worker::Purpose::Explanation, others, requests).await;
+        let Some(mut more) = rulings.pop() else { return };
+        self.admission.check_template(chain, &links, request, &mut more).await;
+
+        // Their own webhooks return the warnings.
+        ruling.findings.extend(more.findings.into_iter().filter(|finding| finding.is_enforced));
+    }
+}
+
+/// Returns the hook for the workloads whose templates a policy checks. It fails closed only if the policy can deny them.
+fn templates(link: &Link) -> Option<Hook> {
+    let settings = &link.settings;
+    let can_deny = settings.workloads == Workloads::Deny && settings.mode == Mode::Deny;
+
+    let mut rules = workloads::rules();
+    settings.namespaces.narrow(&mut rules);
+
+    link.checks_templates().then(|| Hook {
+        plugin: link.active.object.clone(),
+        purpose: Purpose::Workloads,
+        phases: vec![Phase::Validate],
+        rules,
+        namespace_selector: settings.namespace_selector.clone(),
+        namespaces: link.active.namespaces().cloned(),
+        fails_closed: can_deny && link.active.failure_policy == FailurePolicy::Fail,
+        ..Hook::default()
+    })
 }
 
 /// Returns the hook for the writes that fill a plugin's shared lists. No policy covers them, so it fails open.

@@ -7,12 +7,17 @@
 //! What a plugin reads comes from the client's informers: its declared [`context`] from shared ones, and the answers to
 //! its queries from a [`table`], which is refreshed first. [`audit`] runs the same plugins over stored objects.
 //!
+//! A plugin returns only a verdict about one object. The host provides the rest for every language: [`violations`] names
+//! the policies in a denial, [`workloads`] checks pod templates, [`baseline`] and [`immutable`] keep older objects
+//! manageable, and [`reuse`] avoids the calls whose result is known.
+//!
 //! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
 //! keep a cluster repairable. The same holds while this master does not run the cluster's active revision of a plugin.
 #![forbid(unsafe_code)]
 
 pub mod audit;
 mod awaited;
+mod baseline;
 mod chain;
 mod context;
 mod decision;
@@ -20,6 +25,8 @@ mod failure;
 mod finalizers;
 mod grounds;
 pub mod hooks;
+mod immutable;
+mod instances;
 mod learned_lists;
 mod matching;
 mod memo;
@@ -28,15 +35,18 @@ mod namespaces;
 mod probe;
 mod queue;
 mod resolver;
+mod reuse;
 mod shares;
 pub mod standalone;
 mod table;
 mod trial;
 mod verdicts;
 mod versions;
+mod violations;
 mod waiting;
 mod wire;
 mod worker;
+mod workloads;
 
 use async_trait::async_trait;
 use awaited::Rejections;
@@ -59,8 +69,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use violations::Ruling;
 use waiting::Waits;
-use worker::Case;
+use worker::{Case, Purpose};
 
 /// How long a request waits for user plugins after startup.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -139,8 +150,8 @@ impl PluginAdmission {
         requests: &mut [AdmissionRequest],
         rejections: Rejections,
     ) -> Vec<Verdict> {
-        let done = self.run(Phase::Mutate, chain, requests.iter_mut().map(lend).collect()).await;
-        rejections.apply(restore(requests, done))
+        let rulings = self.rule(Phase::Mutate, Purpose::Decision, chain, requests).await;
+        rejections.apply(announce(requests, rulings))
     }
 
     async fn validate_with(
@@ -149,52 +160,74 @@ impl PluginAdmission {
         requests: &mut [AdmissionRequest],
         rejections: Rejections,
     ) -> Vec<Verdict> {
-        let done = self.run(Phase::Validate, chain.clone(), requests.iter_mut().map(lend).collect()).await;
-        let mut verdicts = rejections.apply(restore(requests, done));
-        for (request, verdict) in requests.iter().zip(&mut verdicts) {
-            if verdict.denied.is_none() {
-                verdict.denied = self.context.charge(&chain, request).err();
+        let mut rulings = self.rule(Phase::Validate, Purpose::Decision, chain.clone(), requests).await;
+        for (request, ruling) in requests.iter().zip(&mut rulings) {
+            let AdmissionRequest { operation, gvr, subresource, .. } = request;
+            if ruling.verdict.denied.is_none() && chain.checks_template(*operation, gvr, subresource) {
+                // Boxed, because it would enlarge the future of every request.
+                Box::pin(self.check_template(&chain, chain.links(), request, ruling)).await;
             }
+        }
+
+        let mut verdicts = rejections.apply(announce(requests, rulings));
+        for (request, verdict) in requests.iter().zip(&mut verdicts) {
+            self.charge(&chain, request, verdict);
         }
         verdicts
     }
 
-    async fn run(
+    fn charge(&self, chain: &Chain, request: &AdmissionRequest, verdict: &mut Verdict) {
+        if verdict.denied.is_none() {
+            verdict.denied = self.context.charge(chain, request).err();
+        }
+    }
+
+    /// Takes requests through one phase of a chain. A mutation changes their objects.
+    async fn rule(
         &self,
         phase: Phase,
+        purpose: Purpose,
         chain: Arc<Chain>,
-        mut requests: Vec<AdmissionRequest>,
-    ) -> (Vec<AdmissionRequest>, Vec<Verdict>) {
-        if !requests.iter().any(|request| versions::differ(&chain, request)) {
-            return self.run_unconverted(phase, chain, requests).await;
+        requests: &mut [AdmissionRequest],
+    ) -> Vec<Ruling> {
+        if requests.iter().any(|request| versions::differ(&chain, request)) {
+            let mut rulings = Vec::with_capacity(requests.len());
+            for request in requests {
+                // Boxed, because it is rare and would enlarge the future of every request.
+                rulings.push(Box::pin(self.run_converted(phase, purpose, &chain, request)).await);
+            }
+            return rulings;
         }
 
-        let mut verdicts = Vec::with_capacity(requests.len());
-        for request in &mut requests {
-            // Boxed, because it is rare and would enlarge the future of every request.
-            verdicts.push(Box::pin(self.run_converted(phase, &chain, request)).await);
+        let lent = requests.iter_mut().map(lend).collect();
+        let (lent, rulings) = self.run_unconverted(phase, purpose, chain, lent).await;
+        for (request, lent) in requests.iter_mut().zip(lent) {
+            request.object = lent.object;
         }
-        (requests, verdicts)
+        rulings
     }
 
     async fn run_unconverted(
         &self,
         phase: Phase,
+        purpose: Purpose,
         chain: Arc<Chain>,
         requests: Vec<AdmissionRequest>,
-    ) -> (Vec<AdmissionRequest>, Vec<Verdict>) {
+    ) -> (Vec<AdmissionRequest>, Vec<Ruling>) {
         let mut cases = Vec::with_capacity(requests.len());
         let mut recalled = true;
         let mut lists = Lists::default();
-        for request in requests {
+        for mut request in requests {
+            request.dry_run |= purpose != Purpose::Decision;
             let contexts = self.context.prefetch(&chain, phase, &request, &mut lists).await;
             let mut case = Case::new(request, contexts, Verdict::allow());
+            case.purpose = purpose;
             case.is_external = chain.is_external;
             recalled &= case.recall(phase, &chain);
             cases.push(case);
         }
         if recalled {
-            return cases.into_iter().map(|c| (c.request, c.verdict)).unzip();
+            return cases.into_iter().map(Case::into_ruling).unzip();
         }
         self.ask(phase, chain, cases).await
     }
@@ -204,7 +237,7 @@ impl PluginAdmission {
         phase: Phase,
         chain: Arc<Chain>,
         cases: Vec<Case>,
-    ) -> (Vec<AdmissionRequest>, Vec<Verdict>) {
+    ) -> (Vec<AdmissionRequest>, Vec<Ruling>) {
         let count = cases.len();
         let cases = match self.dispatch(phase, &chain, cases).await {
             Some(cases) if cases.iter().any(Case::is_waiting) => {
@@ -215,8 +248,8 @@ impl PluginAdmission {
         };
 
         match cases {
-            Some(cases) => cases.into_iter().map(|c| (c.request, c.verdict)).unzip(),
-            None => (Vec::new(), vec![unavailable(); count]),
+            Some(cases) => cases.into_iter().map(Case::into_ruling).unzip(),
+            None => (Vec::new(), (0..count).map(|_| undecided()).collect()),
         }
     }
 
@@ -267,15 +300,17 @@ fn lend(request: &mut AdmissionRequest) -> AdmissionRequest {
     AdmissionRequest { object, ..request.clone() }
 }
 
-/// Moves the objects back, and returns the verdicts.
-fn restore(
-    requests: &mut [AdmissionRequest],
-    (lent, verdicts): (Vec<AdmissionRequest>, Vec<Verdict>),
-) -> Vec<Verdict> {
-    for (request, lent) in requests.iter_mut().zip(lent) {
-        request.object = lent.object;
-    }
-    verdicts
+/// Records the findings of policies, and returns the verdicts for the clients.
+fn announce(requests: &[AdmissionRequest], rulings: Vec<Ruling>) -> Vec<Verdict> {
+    let verdicts = requests.iter().zip(rulings).map(|(request, ruling)| {
+        ruling.record(request);
+        ruling.into_verdict(request)
+    });
+    verdicts.collect()
+}
+
+fn undecided() -> Ruling {
+    Ruling { verdict: unavailable(), findings: Vec::new() }
 }
 
 fn unavailable() -> Verdict {

@@ -24,9 +24,8 @@ pub(super) fn receives(
     request: &AdmissionRequest,
 ) -> bool {
     (!nodes_only || request.user.in_group(NODES))
-        && selection.confinement.receives(&request.gvr, &request.namespace)
-        && selection.takes_object(request.object.as_ref(), request.old_object.as_deref())
         && rules(declared, request).next().is_some()
+        && selection.takes_request(request)
 }
 
 fn passes(filter: &Filter, request: &AdmissionRequest) -> bool {

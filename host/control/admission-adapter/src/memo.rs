@@ -1,8 +1,8 @@
-//! A cache of allowing verdicts.
+//! A cache of verdicts.
 //!
 //! A plugin whose manifest sets `memoize` promises that an allowing verdict depends only on what [`key`] reads. Pods of
 //! one workload agree on the fields that plugins read, so most requests in a busy cluster are answered from here
-//! without a call. Denials are never cached.
+//! without a call. A plugin that reports its reads gets its keys from [`super::reuse`] instead.
 //!
 //! Each cache belongs to one linked revision with one configuration, and is dropped with it.
 
@@ -13,8 +13,7 @@ use super::wire::{self, Projection};
 use bytes::Bytes;
 use json_patch::{Patch, PatchOperation};
 use orlop_client::admission::AdmissionRequest;
-use orlop_plugin::admission::Message;
-use orlop_plugin::admission::Request;
+use orlop_plugin::admission::{Message, Outcome, Verdict};
 use orlop_plugin::manifest::admission::Phase;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -29,28 +28,32 @@ const MAX_BYTES: usize = 8 << 20;
 /// The cache key of a verdict.
 pub(super) type Key = [u8; 32];
 
-/// An allowing verdict.
+/// A cached verdict.
 pub(super) struct Known {
-    /// The patch, which does not touch the object's identity.
+    pub(super) verdict: Verdict,
+    /// Its patch, which does not touch the object's identity.
     pub(super) patch: Option<Patch>,
-    pub(super) messages: Vec<Message>,
     /// The approximate size in bytes.
     weight: usize,
 }
 
 impl Known {
-    /// Returns `None` if the patch must be validated against each object.
-    pub(super) fn new(patch: &[u8], messages: &[Message]) -> Option<Arc<Self>> {
-        let patch: Option<Patch> = match patch {
+    /// Returns `None` for a failure, and if the patch must be validated against each object.
+    pub(super) fn new(verdict: &Verdict) -> Option<Arc<Self>> {
+        let (Outcome::Allow(json) | Outcome::Deny(json) | Outcome::Ask(json)) = &verdict.outcome else {
+            return None;
+        };
+        let patch: Option<Patch> = match verdict.patch() {
             [] => None,
             patch => Some(serde_json::from_slice(patch).ok()?),
         };
         if patch.as_ref().is_some_and(|p| wire::may_rename(p) || p.iter().any(carries)) {
             return None;
         }
+
         let operations = patch.iter().flat_map(|p| &p.0).map(weigh_operation);
-        let weight = operations.chain(messages.iter().map(Message::size)).sum();
-        Some(Arc::new(Self { patch, messages: messages.to_vec(), weight }))
+        let weight = json.len() + operations.chain(verdict.messages.iter().map(Message::size)).sum::<usize>();
+        Some(Arc::new(Self { verdict: verdict.clone(), patch, weight }))
     }
 }
 
@@ -110,68 +113,64 @@ pub(super) fn key(
     projection: &Projection,
     context: &[Bytes],
 ) -> Key {
-    hash(phase, request, &projection.object, &projection.old_object, context)
-}
-
-/// Like [`key`], for a request in the form that the plugin gets.
-pub(super) fn projected_key(phase: Phase, request: &AdmissionRequest, projected: &Request) -> Key {
-    hash(phase, request, &projected.object, &projected.old_object, &projected.context)
-}
-
-fn hash(
-    phase: Phase,
-    request: &AdmissionRequest,
-    object: &[u8],
-    old_object: &[u8],
-    context: &[impl AsRef<[u8]>],
-) -> Key {
-    let mut hash = Sha256::new();
-    let mut part = |bytes: &[u8]| {
-        hash.update((bytes.len() as u64).to_le_bytes());
-        hash.update(bytes);
-    };
-    part(&[u8::from(phase == Phase::Mutate), u8::from(request.dry_run)]);
-    for text in [
-        request.operation.as_str(),
-        &request.gvr.group,
-        &request.gvr.version,
-        &request.gvr.resource,
-        &request.subresource,
-        &request.gvk.kind,
-        &request.namespace,
-        if request.namespace.is_empty() { &request.name } else { "" },
-    ] {
-        part(text.as_bytes());
-    }
-    part(object);
-    part(old_object);
+    let mut key = KeyBuilder::new(phase, request);
+    key.add(&[u8::from(request.dry_run)]);
+    key.add(request.namespace.as_bytes());
+    key.add(if request.namespace.is_empty() { request.name.as_bytes() } else { b"" });
+    key.add(&projection.object);
+    key.add(&projection.old_object);
     for context in context {
-        part(context.as_ref());
+        key.add(context);
     }
-    hash.finalize().into()
+    key.finish()
 }
 
-/// Returns the key of a request whose context was prefetched, with the projection that was made for it. Returns `None`
-/// if the plugin must be called.
-pub(super) fn prefetched_key(
+/// Hashes the parts of a key.
+pub(super) struct KeyBuilder(Sha256);
+
+impl KeyBuilder {
+    /// Begins with what every verdict depends on.
+    pub(super) fn new(phase: Phase, request: &AdmissionRequest) -> Self {
+        let mut key = Self(Sha256::new());
+        key.add(&[u8::from(phase == Phase::Mutate)]);
+        for text in [
+            request.operation.as_str(),
+            &request.gvr.group,
+            &request.gvr.version,
+            &request.gvr.resource,
+            &request.subresource,
+            &request.gvk.kind,
+        ] {
+            key.add(text.as_bytes());
+        }
+        key
+    }
+
+    pub(super) fn add(&mut self, bytes: &[u8]) {
+        self.0.update((bytes.len() as u64).to_le_bytes());
+        self.0.update(bytes);
+    }
+
+    pub(super) fn finish(self) -> Key {
+        self.0.finalize().into()
+    }
+}
+
+/// Returns the prefetched context of a plugin whose verdict may be cached, or `None` if a worker must handle it.
+pub(super) fn prefetched_context(
     link: &Link,
     at: usize,
-    phase: Phase,
     request: &AdmissionRequest,
     prefetched: &Prefetched,
-) -> Option<(Key, Projection)> {
+) -> Option<Vec<Bytes>> {
     // A candidate needs a fresh verdict to compare with. Workers handle a Namespace that could not be looked up.
-    if link.trial.is_some() || link.selection.has_namespaces() {
+    if link.trial.is_some() || !namespaces::is_known(link, Place::Active(at), request, prefetched) {
         return None;
     }
-    let manifest = link.manifest().filter(|m| m.memoize)?;
-    let context = manifest.context.iter().enumerate();
-    let context =
-        context.map(|(i, declared)| context::prefetched(prefetched, Place::Active(at), i, declared, request));
-    let context = context.collect::<Option<Vec<_>>>()?;
-
-    let projection = Projection::of(manifest, request);
-    Some((key(phase, request, &projection, &context), projection))
+    let context = link.manifest()?.context.iter().enumerate();
+    context
+        .map(|(i, declared)| context::prefetched(prefetched, Place::Active(at), i, declared, request))
+        .collect()
 }
 
 /// Whether the plugin is skipped, because a required context object does not exist or the namespace is not selected.
@@ -196,6 +195,10 @@ mod tests {
     use orlop_types::resources::{NODES, PODS};
     use serde_json::{Value, json};
 
+    fn allowing(patch: &str) -> Option<Arc<Known>> {
+        Known::new(&Verdict { outcome: Outcome::Allow(patch.into()), messages: Vec::new() })
+    }
+
     fn request() -> AdmissionRequest {
         AdmissionRequest {
             uid: "1".into(),
@@ -217,9 +220,7 @@ mod tests {
         let manifest = json!({"phases": ["mutate"], "rules": [], "projection": ["spec"], "oldObject": true});
         let manifest = serde_json::from_value(manifest).unwrap();
         let context: Vec<Bytes> = context.iter().map(|c| Bytes::from_static(c.as_bytes())).collect();
-        let key = super::key(phase, request, &Projection::of(&manifest, request), &context);
-        assert_eq!(key, projected_key(phase, request, &wire::request(&manifest, request, context)));
-        key
+        super::key(phase, request, &Projection::of(&manifest, request), &context)
     }
 
     #[test]
@@ -264,7 +265,7 @@ mod tests {
         let memo = Memo::default();
         let known = |bytes: usize| {
             let patch = json!([{ "op": "add", "path": "/metadata/annotations", "value": "x".repeat(bytes) }]);
-            Known::new(patch.to_string().as_bytes(), &[]).unwrap()
+            allowing(&patch.to_string()).unwrap()
         };
         let key = |i: u8| [i; 32];
         for i in 0..20 {
@@ -281,12 +282,12 @@ mod tests {
         assert!(memo.get(&key(19)).is_some_and(|k| k.weight < 1000));
         // Many small values use more memory than their JSON.
         let patch = json!([{ "op": "add", "path": "/spec/x", "value": vec![0; 1000] }]);
-        assert!(Known::new(patch.to_string().as_bytes(), &[]).unwrap().weight > 10_000);
+        assert!(allowing(&patch.to_string()).unwrap().weight > 10_000);
     }
 
     #[test]
     fn a_patch_that_may_rename_or_partly_fail_is_not_cached() {
-        let known = |patch: &str| Known::new(patch.as_bytes(), &[]);
+        let known = allowing;
         assert!(known("").is_some_and(|k| k.patch.is_none()));
         assert!(known(r#"[{"op":"add","path":"/spec/x","value":1}]"#).is_some());
         for path in ["", "/metadata", "/metadata/name", "/kind"] {

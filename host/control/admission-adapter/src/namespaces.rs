@@ -39,6 +39,17 @@ pub(super) fn is_left_out(
     stored.is_some_and(|stored| !takes(link, request, &stored))
 }
 
+/// Whether [`is_left_out`] has all that it needs.
+pub(super) fn is_known(
+    link: &Link,
+    place: Place,
+    request: &AdmissionRequest,
+    prefetched: &Prefetched,
+) -> bool {
+    wanted(link)
+        .is_none_or(|wanted| context::prefetched(prefetched, place, NUMBER, wanted, request).is_some())
+}
+
 /// Whether the request's namespace is selected. For worker threads.
 pub(super) fn is_selected(
     source: &ContextSource,

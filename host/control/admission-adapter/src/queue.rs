@@ -8,11 +8,12 @@
 
 use super::chain::Chain;
 use super::context::ContextSource;
+use super::instances::IDLE;
 use super::trial::Shadow;
 use super::worker::{Case, Worker};
 use orlop_plugin::admission::MAX_BATCH;
 use orlop_plugin::manifest::admission::Phase;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::thread;
@@ -27,8 +28,6 @@ const SLOW_PERIOD: Duration = Duration::from_secs(30);
 /// The capacity of each queue. Senders wait when it is full. Jobs that take turns do not count, because one namespace
 /// could fill it; the limit on requests in flight bounds them.
 const CAPACITY: usize = 1024;
-/// Instances that are idle for this long are dropped.
-const IDLE: Duration = Duration::from_secs(60);
 /// Memory of a request and its context, in bytes, above which it is large.
 const LARGE_BYTES: usize = 512 << 10;
 
@@ -53,6 +52,8 @@ struct State {
     was_slow: bool,
     /// When each namespace stops being slow.
     slow_until: HashMap<String, Instant>,
+    /// When a thread last took a job.
+    last_taken: Option<Instant>,
     is_closed: bool,
 }
 
@@ -201,12 +202,14 @@ impl Queue {
     }
 
     fn serve(&self, mut worker: Worker) {
+        worker.is_for_large = self.is_for_large;
         let max = if self.is_for_large { 1 } else { MAX_BATCH };
         loop {
             let (mut jobs, turn) = {
                 let mut state = self.state.lock();
                 loop {
                     if let Some(batch) = state.take(max, Instant::now()) {
+                        state.last_taken = Some(Instant::now());
                         break batch;
                     }
                     if state.is_closed {
@@ -215,7 +218,10 @@ impl Queue {
                     if !worker.has_instances() {
                         self.waiting.wait(&mut state);
                     } else if self.waiting.wait_for(&mut state, IDLE).timed_out() {
-                        worker.drop_instances();
+                        // The worker for large requests cannot tell whether the others are busy.
+                        let is_busy =
+                            self.is_for_large || state.last_taken.is_some_and(|at| at.elapsed() < IDLE);
+                        MutexGuard::unlocked(&mut state, || worker.drop_idle_instances(is_busy));
                     }
                 }
             };
@@ -228,9 +234,6 @@ impl Queue {
                 self.state.lock().end_turn(turn, Instant::now());
                 // This thread takes only one of the jobs that can run now.
                 self.waiting.notify_one();
-            }
-            if self.is_for_large {
-                worker.drop_instances();
             }
         }
     }

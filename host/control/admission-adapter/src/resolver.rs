@@ -1,5 +1,7 @@
 //! Answers the queries of one revision: gets and lists from its tables, and the others through its gateway.
 
+mod pull_secrets;
+
 use super::decision::{Answered, Decision};
 use super::shares::{self, SharedList};
 use super::table::{Filter, Key, ReadError, Table, TableFactory};
@@ -193,7 +195,10 @@ impl Resolver {
                 return Ok(Answered { vacancy, ..encode(query, "result", &objects) });
             }
             (Query::Https(https), Some(outbound)) => outbound.https(https, context.origin).await,
-            (Query::Image(image), Some(outbound)) => outbound.image(image, context.origin).await,
+            (Query::Image(image), Some(outbound)) => match pull_secrets::of(context.request) {
+                Some(secrets) => outbound.pod_image(image, context.origin, &secrets).await,
+                None => outbound.image(image, context.origin).await,
+            },
             (_, None) => {
                 Outcome::Error("the plugin has no endpoints; grant them in spec.endpoints".to_owned())
             }

@@ -6,14 +6,16 @@
 use super::PluginAdmission;
 use super::chain::Chain;
 use super::context::ContextSource;
+use super::instances::Instances;
 use super::queue::Workers;
 use super::trial::Shadow;
 use super::waiting::Waits;
-use super::worker::Worker;
+use super::worker::{Purpose, Worker};
 use orlop_client::ApiClient;
 use orlop_client::admission::{AdmissionRequest, CustomConversion, PolicyVersion, Verdict};
 use orlop_plugin::admission::{self, AdmissionWorld, Request};
 use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin::manifest::policy::Workloads;
 use orlop_plugin::{Compiled, PluginError, PluginOptions, Runtime, Sample, Slot};
 use orlop_plugin_set::health::Health;
 use orlop_plugin_set::object::PluginSpec;
@@ -57,8 +59,8 @@ pub struct Trace {
 }
 
 /// Connects the worker to the test.
-#[derive(Default)]
 pub(super) struct Tracer {
+    pub(super) instances: Arc<Instances>,
     pub(super) fixed: Mutex<Fixed>,
     pub(super) trace: Mutex<Trace>,
 }
@@ -100,9 +102,9 @@ impl Standalone {
         context.converter.custom.get_or_init(|| conversion);
 
         let options = slot.plugin().options().clone();
-        let tracer = Arc::new(Tracer::default());
-        let worker =
-            Worker::new(context.clone(), Shadow::start(&context)?).traced(tracer.clone(), REVISION, slot);
+        let instances = Arc::new(Instances::of_slot(slot));
+        let tracer = Arc::new(Tracer { instances, fixed: Mutex::default(), trace: Mutex::default() });
+        let worker = Worker::new(context.clone(), Shadow::start(&context)?).traced(tracer.clone());
 
         let policy = PluginPolicy::parse(policy::DEFAULT).map_err(std::io::Error::other)?;
         let admission = PluginAdmission {
@@ -132,6 +134,11 @@ impl Standalone {
         // No informer follows this chain, so its contexts come from the store and cannot lag.
         let PluginAdmission { runtime, context, policy, .. } = &self.admission;
         let chain = Chain::link(runtime, context, set, policy.borrow().clone(), &Chain::default());
+
+        // A test shows every call, with the whole request.
+        for link in chain.links() {
+            link.reuse.stop();
+        }
         Admitting { standalone: self, chain: Arc::new(chain) }
     }
 
@@ -174,10 +181,21 @@ impl Admitting<'_> {
         let Standalone { admission, tracer, .. } = self.standalone;
 
         // Boxed, so that this crate compiles the future, and not the one that polls it.
-        let running: futures::future::BoxFuture<'_, _> =
-            Box::pin(admission.run(phase, self.chain.clone(), vec![super::lend(request)]));
-        let verdict = super::restore(std::slice::from_mut(request), running.await).pop();
+        let running: futures::future::BoxFuture<'_, _> = Box::pin(async {
+            let chain = &self.chain;
+            let rulings =
+                admission.rule(phase, Purpose::Decision, chain.clone(), std::slice::from_mut(request));
+            let mut ruling = rulings.await.pop().unwrap_or_else(super::undecided);
 
-        (verdict.unwrap_or_else(super::unavailable), std::mem::take(&mut tracer.trace.lock()))
+            // A test has only the plugin's own results, unless the plugin asks for more.
+            let denies_workloads =
+                chain.links().iter().any(|link| link.settings.workloads == Workloads::Deny);
+            if phase == Phase::Validate && denies_workloads && ruling.verdict.denied.is_none() {
+                admission.check_template(chain, chain.links(), request, &mut ruling).await;
+            }
+            ruling.into_own_verdict(request)
+        });
+
+        (running.await, std::mem::take(&mut tracer.trace.lock()))
     }
 }

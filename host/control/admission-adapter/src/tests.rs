@@ -76,8 +76,10 @@ pub(super) fn anybody() -> UserInfo {
     UserInfo::new("jane", Vec::<String>::new())
 }
 
+/// Returns the message of a denial, without the name of its policy.
 pub(super) fn denied(verdict: &Verdict) -> &str {
-    verdict.denied.as_ref().map_or("", |s| s.message.as_str())
+    let message = verdict.denied.as_ref().map_or("", |s| s.message.as_str());
+    message.rsplit_once(" (policy ").map_or(message, |(message, _)| message)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,10 +4,10 @@
 //! same revision. The shadow has its own thread and a queue that is bounded in length and bytes. Overflow is dropped
 //! and counted, so no request waits for the shadow.
 
+use super::baseline::{Baseline, Input, Review};
 use super::chain::Link;
 use super::context::{ContextSource, Place, Prefetched};
 use super::decision::{Decision, Transcript};
-use super::finalizers::{Input, Removal};
 use super::mutations::{Mutation, Mutations, rebase};
 use super::resolver::QueryContext;
 use super::worker::Case;
@@ -16,6 +16,7 @@ use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::admission::{AdmissionWorld, Request, Verdict};
 use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin::manifest::policy;
 use orlop_plugin::{PluginError, Slot};
 use orlop_plugin_set::backlog::{Backlog, BacklogPermit};
 use orlop_plugin_set::comparison::{Candidate, Example, Mode};
@@ -279,15 +280,10 @@ impl Watcher {
 
         let size = trial.link.request_size(&wired);
         let mut decision = Decision::new(&active.object, &request.uid, wired);
-        let answered = play(&self.context, &trial.link, request, &mut decision, transcript, call);
-        let outcome = answered.and_then(|mut verdict| {
-            if let Some(removal) = Removal::new(&trial.link, request) {
-                let rounds = trial.link.resolver.as_ref().map(|_| &decision);
-                let input = Input { phase, context: &decision.request.context, decision: rounds };
-                verdict = removal.review(verdict, input, |other| wire::call(slot, phase, other));
-            }
-
+        let answered = play(&self.context, &trial.link, phase, request, &mut decision, transcript, call);
+        let outcome = answered.and_then(|verdict| {
             let (denial, patched) = trial.link.read(request, &verdict)?;
+            let denial = denial.filter(|_| trial.link.settings.mode == policy::Mode::Deny);
             Ok((denial, patched.or_else(|| request.object.clone())))
         });
         if let Err(error) = &outcome {
@@ -317,12 +313,12 @@ impl Watcher {
 fn play(
     source: &ContextSource,
     link: &Link,
+    phase: Phase,
     request: &AdmissionRequest,
     decision: &mut Decision,
     transcript: Option<Transcript>,
     mut call: impl FnMut(&Request) -> Result<Verdict, PluginError>,
 ) -> Result<Verdict, PluginError> {
-    let Some(resolver) = &link.resolver else { return call(&decision.request) };
     if let Some(transcript) = &transcript {
         decision.transcript.now = transcript.now;
     }
@@ -336,8 +332,21 @@ fn play(
         replay: transcript.as_ref().map_or(&[], |transcript| &transcript.answers),
     };
     loop {
-        let verdict = call(&decision.round())?;
-        let Some(queries) = decision.queries_in(&verdict)? else { return Ok(verdict) };
+        let rounds = link.resolver.as_ref().map(|_| &*decision);
+        let verdict = call(&rounds.map_or_else(|| decision.request.clone(), Decision::round))?;
+
+        let asked = rounds.map_or(Ok(None), |decision| decision.queries_in(&verdict))?;
+        let input = Input { phase, context: &decision.request.context, decision: rounds };
+        let review = asked.map(Review::Asks).or_else(|| {
+            Baseline::new(link, request, &verdict).map(|baseline| baseline.review(&verdict, input, &mut call))
+        });
+        let queries = match review {
+            None | Some(Review::Stands) => return Ok(verdict),
+            Some(Review::Spared(spared)) => return Ok(spared),
+            Some(Review::Asks(queries)) => queries,
+        };
+
+        let resolver = link.resolver.as_ref().ok_or(PluginError::Gone)?;
         source.block_on(resolver.answer(decision, queries, context)).ok_or(PluginError::Gone)??;
     }
 }

@@ -6,6 +6,8 @@
 use super::PluginAdmission;
 use super::chain::{Chain, Link};
 use super::failure::{self, Cause};
+use super::violations::Ruling;
+use super::worker::Purpose;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::admission::{AdmissionRequest, CustomConversion, Verdict};
 use orlop_plugin::manifest::admission::Phase;
@@ -118,15 +120,16 @@ impl PluginAdmission {
     pub(super) async fn run_converted(
         &self,
         phase: Phase,
+        mut purpose: Purpose,
         chain: &Chain,
         request: &mut AdmissionRequest,
-    ) -> Verdict {
+    ) -> Ruling {
         let mut links = chain.links().to_vec();
         links.retain(|link| link.handles(request.operation, &request.gvr, &request.subresource));
 
-        let mut verdict = Verdict::allow();
+        let mut ruling = Ruling::default();
         let mut rest = links.as_slice();
-        while let Some(first) = rest.first().filter(|_| verdict.denied.is_none()) {
+        while let Some(first) = rest.first().filter(|_| ruling.verdict.denied.is_none()) {
             let version = needed_to_decide(first, request);
             let count = rest.iter().take_while(|link| needed_to_decide(link, request) == version).count();
             let (neighbours, later) = rest.split_at(count);
@@ -137,26 +140,34 @@ impl PluginAdmission {
             match shown {
                 Ok(shown) => {
                     let part = Arc::new(chain.only(neighbours.to_vec()));
-                    verdict.merge(self.run_part_as(phase, part, shown, request).await);
+                    ruling.merge(self.run_part_as(phase, purpose, part, shown, request).await);
                 }
-                Err(error) => self.fail_unconverted(phase, neighbours, request, &error, &mut verdict).await,
+                Err(error) => {
+                    self.fail_unconverted(phase, neighbours, request, &error, &mut ruling.verdict).await
+                }
+            }
+
+            if purpose == Purpose::Decision && ruling.is_denied_by_policy() {
+                purpose = Purpose::Explanation;
             }
         }
-        verdict
+        ruling
     }
 
     /// Lets plugins decide about `shown`, and applies their changes to `request`.
     async fn run_part_as(
         &self,
         phase: Phase,
+        purpose: Purpose,
         part: Arc<Chain>,
         shown: AdmissionRequest,
         request: &mut AdmissionRequest,
-    ) -> Verdict {
-        let (mut decided, mut verdicts) = self.run_unconverted(phase, part, vec![shown]).await;
-        let mut verdict = verdicts.pop().unwrap_or_else(super::unavailable);
+    ) -> Ruling {
+        let (mut decided, mut rulings) = self.run_unconverted(phase, purpose, part, vec![shown]).await;
+        let mut ruling = rulings.pop().unwrap_or_else(super::undecided);
+        let verdict = &mut ruling.verdict;
         let Some(shown) = decided.pop().filter(|_| verdict.changed && verdict.denied.is_none()) else {
-            return verdict;
+            return ruling;
         };
 
         match self.context.converter.object(&shown.gvr, &request.gvr.version, shown.object).await {
@@ -166,7 +177,7 @@ impl PluginAdmission {
                 verdict.denied = Some(Box::new(Status::internal(message)));
             }
         }
-        verdict
+        ruling
     }
 
     /// Applies the failure policies of the plugins that would have received the request.

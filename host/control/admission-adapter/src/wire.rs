@@ -127,7 +127,7 @@ pub(super) fn rule<'m>(manifest: &'m AdmissionManifest, request: &AdmissionReque
     manifest.rule_for(operation.as_str(), &gvr.group, &gvr.resource, subresource, namespace)
 }
 
-fn attributes(request: &AdmissionRequest) -> Vec<u8> {
+pub(super) fn attributes(request: &AdmissionRequest) -> Vec<u8> {
     let user = &request.user;
     let attributes = json!({
         "user": { "username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra },

@@ -1,111 +1,36 @@
 //! An admission worker thread, which takes a batch of requests through the chain with one call per plugin.
-//!
-//! Each thread creates its own plugin instances on demand.
 
+mod calls;
+mod case;
+mod diagnosis;
 mod rounds;
 
+pub(super) use case::{Case, Purpose};
+
+use super::baseline::{Baseline, Input, Review};
 use super::chain::{Chain, Link};
-use super::context::{ContextError, ContextSource, Place, Prefetched};
+use super::context::{ContextError, ContextSource, Place};
 use super::decision::Transcript;
 use super::failure::{self, Cause};
-use super::finalizers::{Input, Removal};
+use super::instances::{IDLE, Instances};
 use super::queue::Job;
 use super::shares::is_shared;
-use super::standalone::{Round, Tracer};
+use super::standalone::Tracer;
 use super::trial::{self, Decided, Shadow, Trial};
 use super::versions::{self, ConversionError};
-use super::waiting::Pending;
-use super::wire::{self, Projection};
-use super::{memo, namespaces, probe};
+use super::{memo, namespaces, wire};
 use bytes::Bytes;
-use orlop_client::admission::{AdmissionRequest, Operation, Verdict};
-use orlop_plugin::admission::{self, AdmissionWorld, MAX_BATCH, Request};
+use calls::{Manner, Output};
+use orlop_client::admission::AdmissionRequest;
+use orlop_plugin::admission::{self, MAX_BATCH, Request};
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
-use orlop_plugin::{PluginError, Sample, Slot};
+use orlop_plugin::{PluginError, Sample};
 use orlop_plugin_set::backlog::BacklogPermit;
-use orlop_plugin_set::health::{Health, MemoryUse, ORDINARY_BYTES};
 use orlop_plugin_set::results;
+use orlop_queries::Query;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
-
-/// One request in the chain, with its prefetched context.
-pub(super) struct Case {
-    pub(super) request: AdmissionRequest,
-    prefetched: Prefetched,
-    pub(super) verdict: Verdict,
-    /// See [`Chain::is_external`].
-    pub(super) is_external: bool,
-    /// The position of the next plugin to call.
-    next: usize,
-    /// The request's key in the current plugin's verdict cache.
-    key: Option<memo::Key>,
-    /// The position of the plugin at which [`Self::recall`] has stopped, and the projection that it made for the key.
-    missed: Option<(usize, Projection)>,
-    /// The decision in progress of the plugin at `next`.
-    pub(super) pending: Option<Box<Pending>>,
-    /// That of the latest decision, until it is passed to the plugin's shadow.
-    transcript: Option<Transcript>,
-}
-
-impl Case {
-    pub(super) const fn new(request: AdmissionRequest, prefetched: Prefetched, verdict: Verdict) -> Self {
-        Self {
-            request,
-            prefetched,
-            verdict,
-            is_external: false,
-            next: 0,
-            key: None,
-            missed: None,
-            pending: None,
-            transcript: None,
-        }
-    }
-
-    /// Whether it must leave the worker before it can continue.
-    pub(super) fn is_waiting(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.is_waiting())
-    }
-
-    /// The memory that the request and its context take, roughly.
-    pub(super) fn weight(&self) -> usize {
-        let context = self.prefetched.values().filter_map(|(_, fetched)| fetched.as_ref().ok());
-        self.request.object.as_ref().map_or(0, wire::weigh)
-            + self.request.old_object.as_ref().map_or(0, |old| old.size())
-            + context.map(Bytes::len).sum::<usize>()
-            + self.pending.as_ref().map_or(0, |pending| pending.decision.transcript.size())
-    }
-
-    /// Advances through the chain as long as verdicts are cached. Returns `true` at the end of the chain. Never blocks.
-    pub(super) fn recall(&mut self, phase: Phase, chain: &Chain) -> bool {
-        for (at, link) in chain.links().iter().enumerate() {
-            self.next = at;
-            if !link.concerns(phase, &self.request)
-                || memo::is_idle(link, at, &self.request, &self.prefetched)
-            {
-                continue;
-            }
-            let (key, projection) =
-                memo::prefetched_key(link, at, phase, &self.request, &self.prefetched).unzip();
-            self.key = key;
-            if !recall(link, self) {
-                self.missed = projection.map(|projection| (at, projection));
-                return false;
-            }
-        }
-        self.next = usize::MAX;
-        true
-    }
-
-    /// What the plugin at `at` sees. No plugin runs between a miss and the call for it, so that projection is current.
-    fn projection(&mut self, at: usize, manifest: &AdmissionManifest) -> Projection {
-        match self.missed.take() {
-            Some((missed, projection)) if missed == at => projection,
-            _ => Projection::of(manifest, &self.request),
-        }
-    }
-}
 
 /// Why a call gave no verdicts.
 enum CallError {
@@ -120,7 +45,10 @@ enum CallError {
 }
 
 pub(super) struct Worker {
-    slots: HashMap<u64, (Slot<AdmissionWorld>, MemoryUse)>,
+    /// The revisions whose idle instances it drops.
+    used: HashMap<u64, Weak<Instances>>,
+    trimmed: Instant,
+    pub(super) is_for_large: bool,
     context: Arc<ContextSource>,
     shadow: Shadow,
     /// Set in the test of a plugin.
@@ -129,32 +57,43 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) fn new(context: Arc<ContextSource>, shadow: Shadow) -> Self {
-        Self { slots: HashMap::new(), context, shadow, tracer: None }
+        Self {
+            used: HashMap::new(),
+            trimmed: Instant::now(),
+            is_for_large: false,
+            context,
+            shadow,
+            tracer: None,
+        }
     }
 
-    /// Makes it the worker of a test, which brings the instance of its revision.
-    pub(super) fn traced(mut self, tracer: Arc<Tracer>, revision: u64, slot: Slot<AdmissionWorld>) -> Self {
-        let memory = MemoryUse::new(Arc::new(Health::new(Arc::default())));
-        self.slots.insert(revision, (slot, memory));
+    /// Makes it the worker of a test.
+    pub(super) fn traced(self, tracer: Arc<Tracer>) -> Self {
         Self { tracer: Some(tracer), ..self }
     }
 
     pub(super) fn has_instances(&self) -> bool {
-        !self.slots.is_empty()
+        !self.used.is_empty()
     }
 
-    pub(super) fn drop_instances(&mut self) {
-        self.slots.clear();
+    /// See [`Instances::trim`].
+    pub(super) fn drop_idle_instances(&mut self, keeps_one: bool) {
+        let now = Instant::now();
+        self.trimmed = now;
+        self.used.retain(|_, instances| instances.upgrade().is_some_and(|it| it.trim(keeps_one, now)));
+    }
+
+    fn instances(&mut self, link: &Link) -> Arc<Instances> {
+        if let Some(tracer) = &self.tracer {
+            return tracer.instances.clone();
+        }
+        self.used.entry(link.active.revision).or_insert_with(|| Arc::downgrade(&link.instances));
+        link.instances.clone()
     }
 
     /// Takes jobs that share a phase and a chain through that chain.
     pub(super) fn process(&mut self, jobs: Vec<Job>) {
         let Some((phase, chain)) = jobs.first().map(|j| (j.phase, j.chain.clone())) else { return };
-
-        // A request that has waited may have an outdated chain.
-        if jobs.iter().flat_map(|job| &job.cases).any(|case| case.pending.is_none()) {
-            self.slots.retain(|revision, _| chain.has_revision(*revision));
-        }
 
         let mut replies = Vec::with_capacity(jobs.len());
         let mut cases = Vec::new();
@@ -162,30 +101,43 @@ impl Worker {
             replies.push((job.cases.len(), job.reply));
             cases.extend(job.cases);
         }
+        self.run_chain(&chain, phase, &mut cases);
+
+        let mut done = cases.into_iter();
+        for (count, reply) in replies {
+            // The client may have disconnected meanwhile.
+            let _ = reply.send(done.by_ref().take(count).collect());
+        }
+        if self.trimmed.elapsed() >= IDLE {
+            self.drop_idle_instances(true);
+        }
+    }
+
+    fn run_chain(&mut self, chain: &Chain, phase: Phase, cases: &mut [Case]) {
         for (at, link) in chain.links().iter().enumerate() {
-            let mut wanted: Vec<&mut Case> = cases
-                .iter_mut()
-                .filter(|c| {
-                    at >= c.next
-                        && c.verdict.denied.is_none()
-                        && !c.is_waiting()
-                        && link.concerns(phase, &c.request)
-                })
-                .collect();
-            for batch in wanted.chunks_mut(MAX_BATCH) {
+            let is_next = |case: &&mut Case| {
+                at >= case.next
+                    && case.verdict.denied.is_none()
+                    && !case.is_waiting()
+                    && case.concerns(phase, link)
+            };
+            let (mut real, mut others): (Vec<_>, Vec<_>) =
+                cases.iter_mut().filter(is_next).partition(|case| case.purpose == Purpose::Decision);
+
+            for batch in real.chunks_mut(MAX_BATCH) {
                 match &link.trial {
                     Some(trial) => self.call_both(at, link, trial, phase, batch),
                     None => self.ask(at, link, phase, batch),
                 }
             }
-            for case in wanted {
-                case.next = at;
+            for single in others.chunks_mut(1) {
+                self.ask(at, link, phase, single);
             }
-        }
-        let mut done = cases.into_iter();
-        for (count, reply) in replies {
-            // The client may have disconnected meanwhile.
-            let _ = reply.send(done.by_ref().take(count).collect());
+
+            for case in real.into_iter().chain(others) {
+                case.next = at;
+                case.settle(link);
+            }
         }
     }
 
@@ -271,6 +223,7 @@ impl Worker {
         }
         let request = trial::prepare(&self.context, &trial.link, &mut case.prefetched, place, &case.request);
         case.key = None;
+        case.sent = None;
         let Ok(request) = request else { return false };
         if trial.link.lacks_context(&request) {
             return true;
@@ -351,18 +304,13 @@ impl Worker {
                         .iter()
                         .zip(&context)
                         .any(|(declared, json)| declared.is_missing(json)) => {}
+                Ok(context) if case.recall_one(at, link, phase, &context) => {}
                 Ok(context) => {
-                    let request =
-                        wire::projected_request(case.projection(at, manifest), &case.request, context);
-                    case.key = manifest.memoize.then(|| memo::projected_key(phase, &case.request, &request));
-                    if recall(link, case) {
-                        continue;
-                    }
-                    requests.push(request);
+                    requests.push(case.prepare(at, link, manifest, context));
                     asked.push(case);
                 }
                 Err(error) => {
-                    let cause = match error.blame() {
+                    let cause = match error.blame().filter(|_| case.purpose == Purpose::Decision) {
                         Some(blame) => self.diagnose(link, phase, &case.request, 0, &blame),
                         None => Cause::Request,
                     };
@@ -370,13 +318,16 @@ impl Worker {
                 }
             }
         }
-        if asked.len() > 1 && link.resolver.is_none() && self.call(link, phase, &requests, &mut asked).is_ok()
-        {
+
+        let is_batch = asked.len() > 1 && link.resolver.is_none() && !link.reuse.is_active();
+        if is_batch && self.call_batch(link, phase, &requests, &mut asked).is_ok() {
             return;
         }
         for (case, request) in asked.into_iter().zip(requests) {
-            let size = link.request_size(&request);
+            let size = case.sent.is_none().then(|| link.request_size(&request));
             if let Err(error) = self.decide(link, phase, request, case) {
+                let whole = || wire::size(&wire::request(manifest, &case.request, Vec::new()));
+                let size = size.unwrap_or_else(whole);
                 self.fail(link, phase, case, size, error);
             }
         }
@@ -384,158 +335,19 @@ impl Worker {
 
     /// Records a failed call with `size` bytes, and applies the failure policy.
     fn fail(&mut self, link: &Link, phase: Phase, case: &mut Case, size: usize, error: CallError) {
-        let (cause, error) = self.record_failure(link, phase, &case.request, size, error);
+        // A request that will not be stored says nothing about the plugin's health.
+        let (cause, error) = match (case.purpose, error) {
+            (Purpose::Explanation, _) => return,
+            (Purpose::Template, CallError::Failed(error) | CallError::AfterQueries { error, .. }) => {
+                (Cause::Request, error)
+            }
+            (_, error) => self.record_failure(link, phase, &case.request, size, error),
+        };
         failure::apply(link, &case.request, &mut case.verdict, cause, error.reason(), &error);
 
         if let Some(tracer) = &self.tracer {
             tracer.trace.lock().failure = Some(error);
         }
-    }
-
-    fn record_failure(
-        &mut self,
-        link: &Link,
-        phase: Phase,
-        request: &AdmissionRequest,
-        size: usize,
-        error: CallError,
-    ) -> (Cause, PluginError) {
-        if let CallError::Failed(error) | CallError::AfterQueries { error, .. } = &error {
-            failure::log(link, request, error);
-        }
-
-        match error {
-            CallError::Suspended => (Cause::Plugin, suspended(link)),
-            CallError::Failed(error) if self.tracer.is_some() => (Cause::Request, error),
-            CallError::Failed(error) => (self.diagnose(link, phase, request, size, &error), error),
-            CallError::AfterQueries { error, may_be_outage } => {
-                link.active.health.count_oversized(&error, Some(&trial::key(request)));
-                (if may_be_outage { Cause::Plugin } else { Cause::Request }, error)
-            }
-        }
-    }
-
-    /// Records a failure on one request of `size` bytes, and determines whether the request or the plugin caused it.
-    fn diagnose(
-        &mut self,
-        link: &Link,
-        phase: Phase,
-        request: &AdmissionRequest,
-        size: usize,
-        error: &PluginError,
-    ) -> Cause {
-        let (health, key) = (&link.active.health, trial::key(request));
-        if self.fails_on_shared_list(link, phase, request) {
-            health.count_oversized(error, None);
-            health.set_degraded(true);
-            return Cause::Request;
-        }
-        if size > ORDINARY_BYTES {
-            health.count_oversized(error, Some(&key));
-            return Cause::Request;
-        }
-        health.count(error, Some(&key));
-
-        let known_good = link.known_good.get(phase);
-        let probed = match known_good {
-            Some(known) if self.handles(link, phase, known, None) => Ok(()),
-            _ => self.probe_stored_objects(link, phase, request),
-        };
-        let Err(failed) = probed else {
-            if health.is_open() {
-                health.succeeded();
-            }
-            return Cause::Request;
-        };
-
-        // The client chooses the resource and operation of the stored probes, so they must not undo a policy that is
-        // known to work. None of them resembles the options of a connection.
-        let may_be_broken =
-            known_good.is_some() || !health.is_proven(phase) && request.operation != Operation::Connect;
-        if may_be_broken && failed.iter().chain([request]).any(probe::is_conclusive) {
-            health.blame(Instant::now());
-        } else if known_good.is_none() {
-            health.set_fails_probes(true);
-        }
-        Cause::Plugin
-    }
-
-    /// Whether the plugin handles a request while its lists of all namespaces are empty, but not with their contents.
-    fn fails_on_shared_list(&mut self, link: &Link, phase: Phase, failed: &AdmissionRequest) -> bool {
-        let Some(manifest) = link.manifest().filter(|manifest| manifest.context.iter().any(is_shared)) else {
-            return false;
-        };
-        let mut case = Case::new(failed.clone(), Prefetched::new(), Verdict::allow());
-        let Ok(context) = self.context(0, link, manifest, &mut case) else { return false };
-
-        let mut full = wire::request(manifest, failed, context);
-        if let Some(known) = link.known_good.get(phase) {
-            full = probe::with_shared_lists(manifest, known.clone(), full);
-        }
-        let empty = probe::without_shared_lists(manifest, full.clone());
-        !self.handles(link, phase, &full, None) && self.handles(link, phase, &empty, None)
-    }
-
-    /// Succeeds if the plugin handles a stored object. Otherwise it returns the probes that have failed.
-    fn probe_stored_objects(
-        &mut self,
-        link: &Link,
-        phase: Phase,
-        like: &AdmissionRequest,
-    ) -> Result<(), Vec<AdmissionRequest>> {
-        let mut failed = Vec::new();
-        for (stored, request) in self.stored_probes(link, phase, like) {
-            if self.handles(link, phase, &request, Some(&stored)) {
-                link.record_success(phase, &[request]);
-                return Ok(());
-            }
-            failed.push(stored);
-        }
-        Err(failed)
-    }
-
-    /// Times calls with stored objects, for the latency budget.
-    fn time_baseline(&mut self, link: &Link, phase: Phase, like: &AdmissionRequest) {
-        let probes = self.stored_probes(link, phase, like);
-        for (_, request) in &probes {
-            self.handles(link, phase, request, None);
-        }
-
-        if probes.iter().any(|(stored, _)| probe::is_conclusive(stored)) {
-            link.active.health.set_has_baseline();
-        }
-    }
-
-    /// Returns requests for stored objects that the plugin selects.
-    fn stored_probes(
-        &self,
-        link: &Link,
-        phase: Phase,
-        like: &AdmissionRequest,
-    ) -> Vec<(AdmissionRequest, Request)> {
-        // The other subresources have their own kinds.
-        let manifest = link.manifest().filter(|_| ["", "status"].contains(&like.subresource.as_str()));
-        let Some(manifest) = manifest else { return Vec::new() };
-        let objects = self.context.list(&like.gvr).unwrap_or_default();
-
-        let prepare = |stored: AdmissionRequest| {
-            let mut case = Case::new(stored, Prefetched::new(), Verdict::allow());
-            let selected = namespaces::is_selected(
-                &self.context,
-                link,
-                Place::Active(0),
-                &case.request,
-                &mut case.prefetched,
-            );
-            let context = self.context(0, link, manifest, &mut case).ok()?;
-            let request = wire::request(manifest, &case.request, context);
-
-            let is_called = selected.ok()? && !link.lacks_context(&request);
-            is_called.then(|| (case.request, probe::without_shared_lists(manifest, request)))
-        };
-        let wanted =
-            probe::stored(link, like, objects).into_iter().filter(|stored| link.wants(phase, stored));
-        wanted.filter_map(prepare).take(probe::MAX_STORED).collect()
     }
 
     fn context(
@@ -553,120 +365,66 @@ impl Worker {
         Ok(context)
     }
 
-    fn slot(&mut self, link: &Link) -> &mut (Slot<AdmissionWorld>, MemoryUse) {
-        let create = || (Slot::new(link.plugin.clone()), MemoryUse::new(link.active.health.clone()));
-        self.slots.entry(link.active.revision).or_insert_with(create)
-    }
-
-    /// Like [`Self::invoke`], for a request that no client has sent. The plugin's log lines are discarded.
-    fn invoke_silently(
-        &mut self,
-        link: &Link,
-        phase: Phase,
-        request: &Request,
-    ) -> Result<Vec<admission::Verdict>, PluginError> {
-        self.slot(link).0.mute_next_call()?;
-        self.run_plugin(link, phase, std::slice::from_ref(request))
-    }
-
-    /// Calls the plugin with the requests of clients.
-    fn invoke(
-        &mut self,
-        link: &Link,
-        phase: Phase,
-        requests: &[Request],
-    ) -> Result<Vec<admission::Verdict>, PluginError> {
-        let verdicts = self.run_plugin(link, phase, requests);
-        if let (Some(tracer), [request]) = (&self.tracer, requests) {
-            let verdict = verdicts.as_ref().ok().and_then(|verdicts| verdicts.first()).cloned();
-            tracer.trace.lock().rounds.push(Round { request: request.clone(), verdict });
-        }
-        verdicts
-    }
-
-    /// Runs the plugin's code, and nothing else.
-    fn run_plugin(
-        &mut self,
-        link: &Link,
-        phase: Phase,
-        requests: &[Request],
-    ) -> Result<Vec<admission::Verdict>, PluginError> {
-        let health = &link.active.health;
-        let now = self.tracer.as_ref().and_then(|tracer| tracer.fixed.lock().now);
-        let (slot, memory) = self.slot(link);
-        slot.set_next_time(now);
-
-        let began = Instant::now();
-        let verdicts = match phase {
-            Phase::Mutate => slot.mutate(requests),
-            Phase::Validate => slot.validate(requests),
-        };
-        health.latency.add(began.elapsed());
-        memory.set(if verdicts.is_ok() { slot.instance().map_or(0, |(i, _)| i.memory_bytes()) } else { 0 });
-        verdicts
-    }
-
     /// Calls the plugin and applies its verdicts, all or none. The caller records a failure.
-    fn call(
+    fn call_batch(
         &mut self,
         link: &Link,
         phase: Phase,
         requests: &[Request],
         cases: &mut [&mut Case],
     ) -> Result<(), CallError> {
-        if !link.active.health.admits(Instant::now()) {
+        if !link.active.health.admits(Instant::now()) || cases.iter().any(|case| case.sent.is_some()) {
             return Err(CallError::Suspended);
         }
-        let verdicts = self.invoke(link, phase, requests).map_err(CallError::Failed)?;
-        let samples = self.take_samples(link);
-        self.note_clock_read(link, cases);
-
-        let mut reviewed = Vec::with_capacity(verdicts.len());
-        for ((verdict, request), case) in verdicts.into_iter().zip(requests).zip(&*cases) {
-            let input = Input { phase, context: &request.context, decision: None };
-            reviewed.push(self.review_removal(link, &case.request, verdict, input));
-        }
-        self.apply(link, phase, requests, reviewed, samples, cases).map_err(CallError::Failed)
+        let output = self.run_plugin(link, phase, requests, Manner::default());
+        output
+            .and_then(|output| self.conclude(link, phase, requests, output, cases))
+            .map_err(CallError::Failed)
     }
 
-    /// If the latest call has read the clock, its verdicts are not cached, and a shadow gets the same time.
-    fn note_clock_read(&self, link: &Link, cases: &mut [&mut Case]) {
-        let time = self.slots.get(&link.active.revision).and_then(|(slot, _)| slot.last_time());
-        let Some(now) = time.and_then(|time| i64::try_from(time).ok()) else { return };
-
-        for case in cases {
-            case.key = None;
-            if link.trial.as_ref().is_some_and(|trial| trial.is_shadow()) {
-                case.transcript = Some(Transcript { now, answers: Vec::new() });
-            }
-        }
-    }
-
-    /// Returns the verdict to apply, which differs only for the removal of a finalizer.
-    fn review_removal(
+    /// Applies the output of a plugin without `queries`.
+    fn conclude(
         &mut self,
         link: &Link,
-        request: &AdmissionRequest,
-        verdict: admission::Verdict,
-        input: Input<'_>,
-    ) -> admission::Verdict {
-        let has_effect = !verdict.is_allowed() || !verdict.patch().is_empty();
-        let Some(removal) = has_effect.then(|| Removal::new(link, request)).flatten() else { return verdict };
+        phase: Phase,
+        requests: &[Request],
+        Output { verdicts, samples, time, .. }: Output,
+        cases: &mut [&mut Case],
+    ) -> Result<(), PluginError> {
+        let mut reviewed = Vec::with_capacity(verdicts.len());
+        for ((mut verdict, request), case) in verdicts.into_iter().zip(requests).zip(cases.iter_mut()) {
+            // If the call has read the clock, its verdicts are not cached, and a shadow gets the same time.
+            if let Some(now) = time.and_then(|time| i64::try_from(time).ok()) {
+                case.key = None;
+                if link.trial.as_ref().is_some_and(|trial| trial.is_shadow()) {
+                    case.transcript = Some(Transcript { now, answers: Vec::new() });
+                }
+            }
 
-        removal.review(verdict, input, |other| {
-            let verdicts = self.invoke_silently(link, input.phase, other);
-            // No client has sent that request, so it is not measured.
-            self.take_samples(link);
-            verdicts?.pop().ok_or(PluginError::Gone)
-        })
+            self.review(link, case, &mut verdict, Input { phase, context: &request.context, decision: None });
+            reviewed.push(verdict);
+        }
+        self.apply(link, phase, requests, reviewed, samples, cases)
     }
 
-    /// Returns the metric samples of the latest call.
-    fn take_samples(&mut self, link: &Link) -> Vec<Sample> {
-        if link.active.manifest().metrics.is_empty() {
-            return Vec::new();
+    /// Replaces a verdict that is only about what the stored object has too. Returns the queries that this needs first.
+    fn review(
+        &mut self,
+        link: &Link,
+        case: &mut Case,
+        verdict: &mut admission::Verdict,
+        input: Input<'_>,
+    ) -> Option<Vec<Query>> {
+        let baseline = Baseline::new(link, &case.request, verdict)?;
+        // Other requests can have the same key, and this verdict may not be the plugin's own.
+        case.key = None;
+
+        match baseline.review(verdict, input, |other| self.invoke_silently(link, input.phase, other, true)) {
+            Review::Stands => {}
+            Review::Spared(spared) => *verdict = spared,
+            Review::Asks(queries) => return Some(queries),
         }
-        self.slots.get_mut(&link.active.revision).map(|(slot, _)| slot.take_samples()).unwrap_or_default()
+        None
     }
 
     /// Applies final verdicts, all or none.
@@ -686,9 +444,8 @@ impl Worker {
             }
             link.read(&case.request, verdict)
         });
-        let outcomes = outcomes.collect::<Result<Vec<_>, _>>().inspect_err(|_| {
-            self.slots.remove(&link.active.revision);
-        })?;
+        let outcomes =
+            outcomes.collect::<Result<Vec<_>, _>>().inspect_err(|_| self.instances(link).clear())?;
 
         let health = &link.active.health;
         health.succeeded();
@@ -710,15 +467,13 @@ impl Worker {
         for (((case, request), verdict), (denied, changed)) in
             cases.iter_mut().zip(requests).zip(verdicts).zip(outcomes)
         {
-            if denied.is_none() {
+            if denied.is_none() && case.purpose == Purpose::Decision {
                 link.record_admitted(phase, &case.request, request);
             }
 
-            // A projection can give other updates the key of a removal, whose verdict may not be the plugin's own.
-            if let (Some(key), None) = (case.key, &denied)
-                && link.memoizes()
-                && Removal::new(link, &case.request).is_none()
-                && let Some(known) = memo::Known::new(verdict.patch(), &verdict.messages)
+            if let (Some(key), None) = (case.key.take(), &denied)
+                && (link.memoizes() || link.reuses())
+                && let Some(known) = memo::Known::new(&verdict)
             {
                 link.memo.put(key, known);
             }
@@ -727,59 +482,14 @@ impl Worker {
                 case.verdict.changed = true;
                 case.verdict.needs_reinvocation |= !link.is_reinvoked();
             }
-            case.verdict.denied = denied.map(Box::new);
+            if let Some(status) = denied {
+                case.deny(link, status);
+            }
             wire::add_warnings(&link.active, &verdict.messages, &mut case.verdict);
         }
         if let Some(case) = cases.first().filter(|_| health.take_baseline_request()) {
             self.time_baseline(link, phase, &case.request);
         }
         Ok(())
-    }
-}
-
-fn suspended(link: &Link) -> PluginError {
-    let name = &link.active.object;
-    let message =
-        format!("the plugin is suspended after repeated failures; see `orlop plugin status {name}`");
-    PluginError::Denied { message }
-}
-
-/// Applies the cached verdict for an equal request. Returns `false` if there is none or its patch does not apply.
-fn recall(link: &Link, case: &mut Case) -> bool {
-    let Some(known) = case.key.and_then(|key| link.memo.get(&key)) else { return false };
-    if let Some(patch) = &known.patch {
-        if Removal::new(link, &case.request).is_some() {
-            return false;
-        }
-        let Some(object) = &mut case.request.object else { return false };
-        if json_patch::patch(object, patch).is_err() {
-            return false;
-        }
-        case.verdict.changed = true;
-        case.verdict.needs_reinvocation |= !link.is_reinvoked();
-    }
-    wire::add_warnings(&link.active, &known.messages, &mut case.verdict);
-    true
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tests::{anybody, create};
-    use serde_json::json;
-
-    #[test]
-    fn the_projection_of_a_miss_is_used_once_and_only_for_its_plugin() {
-        let manifest = serde_json::from_value(json!({"phases": ["mutate"], "rules": []})).unwrap();
-        let mut case = Case::new(create("shop", anybody()), Prefetched::new(), Verdict::allow());
-        let current = Projection::of(&manifest, &case.request).object;
-        let missed = || Some((1, Projection { object: b"kept".to_vec(), old_object: Vec::new() }));
-
-        case.missed = missed();
-        assert_eq!(case.projection(1, &manifest).object, b"kept");
-        assert_eq!(case.projection(1, &manifest).object, current);
-
-        case.missed = missed();
-        assert_eq!(case.projection(2, &manifest).object, current);
     }
 }

@@ -3,6 +3,7 @@
 mod definition;
 
 use crate::installation::{ANNOTATION, Installation, NAME};
+use orlop_apimachinery::Reason;
 use orlop_client::{Api, ApiClient, ApiError};
 use orlop_types::definition::Definition;
 use serde_json::json;
@@ -14,11 +15,15 @@ pub(crate) use definition::definition;
 /// The CRD of Plugins. It is created last, because its annotation announces the installation.
 pub(crate) const PLUGINS: &str = "plugins.orlop.dev";
 
+/// The CRD of PolicyExceptions. The RBAC objects of release 0.4.0 do not allow it, so Orlop also runs without it.
+pub(crate) const EXCEPTIONS: &str = "policyexceptions.orlop.dev";
+
 /// The names of the CRDs.
-pub const NAMES: [&str; 5] = [
+pub const NAMES: [&str; 6] = [
     "pluginchunks.orlop.dev",
     "pluginpolicies.orlop.dev",
     "pluginrevisions.orlop.dev",
+    EXCEPTIONS,
     "schedulerprofiles.orlop.dev",
     PLUGINS,
 ];
@@ -51,6 +56,7 @@ pub enum InstallError {
 /// See [`InstallError`].
 pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Result<(), InstallError> {
     let crds = Api::<Definition>::all(client).with_field_manager(NAME);
+    let mut installed = Vec::new();
     for name in NAMES {
         let mut crd = definition(name).ok_or(InstallError::NoSchema(name))?;
         if name == PLUGINS {
@@ -58,14 +64,20 @@ pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Res
             json_patch::merge(&mut crd, &json!({ "metadata": { "annotations": annotations } }));
         }
 
-        let applied = crds.apply(name, &crd).await;
-        if applied.map_err(|error| InstallError::Api(name, error))?.is_being_deleted() {
-            return Err(InstallError::Terminating(name));
+        match crds.apply(name, &crd).await {
+            Ok(applied) if applied.is_being_deleted() => return Err(InstallError::Terminating(name)),
+            Ok(_) => installed.push(name),
+            Err(error) if name == EXCEPTIONS && error.is(Reason::Forbidden) => tracing::warn!(
+                %error,
+                "cannot install the CRD of PolicyExceptions; apply the RBAC objects that `orlop attach permissions` \
+                 prints, and restart Orlop"
+            ),
+            Err(error) => return Err(InstallError::Api(name, error)),
         }
     }
 
     let deadline = Instant::now() + TIMEOUT;
-    for name in NAMES {
+    for name in installed {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let established = crds.wait_until(name, remaining, |crd| crd?.is_established().then_some(())).await;
         established

@@ -1,7 +1,7 @@
 //! Keeps users from gaining permissions through plugins.
 //!
 //! - `policy`: makes kube-apiserver send their writes to [`Guard`], or deny them
-//! - `plugins`: what the author of a Plugin must hold
+//! - `plugins`: what the author of a Plugin or a PolicyException must hold
 //! - `bindings`: what RBAC already gives a plugin
 //! - `author`: asks the API server what the author holds
 //!
@@ -110,6 +110,7 @@ impl Guard {
                 new["status"] = old.map(|old| old["status"].clone()).unwrap_or_default();
                 plugins::check(&author, &new, old).await
             }
+            "policyexceptions" => plugins::check_exception(&author, new, old).await,
             "pluginchunks" => self.check_chunk(&author, new, old).await,
             "schedulerprofiles" => plugins::check_kind(&author, "scheduler").await,
             _ => Err(author.needs_administrator(&format!("write a {}", request.gvk.kind))),

@@ -182,6 +182,7 @@ fn escalation<'a>(request: Attributes<'a>, role: Option<&'a RoleRef>) -> Option<
         (RBAC, "rolebindings" | "clusterrolebindings") => ("bind", "clusterroles", role_name),
         (RBAC, resource) => ("escalate", resource, request.name),
         ("orlop.dev", "plugins" | "pluginrevisions") => ("escalate", "plugins", request.name),
+        ("orlop.dev", "policyexceptions") => ("escalate", "plugins", ""),
         _ => return None,
     };
     Some(Attributes { verb, resource, name, subresource: "", ..request })

@@ -4,6 +4,7 @@ mod rbac;
 mod steps;
 
 pub use rbac::{diagnostics_roles, rbac_objects};
+pub(crate) use steps::start;
 pub use steps::{manage_grants, observe, run};
 
 use futures::{StreamExt, TryStreamExt, stream};

@@ -103,7 +103,7 @@ pub async fn prepare(
         _ => false,
     };
 
-    let mut rules = permissions::run(installation.features, &installation.namespace);
+    let mut rules = permissions::start(installation.features, &installation.namespace);
     rules.extend(is_missing.then(|| Rule::new("", "namespaces", &["create"])));
     permissions::require(client, &rules).await?;
     check_existing(client, installation, is_pod).await?;

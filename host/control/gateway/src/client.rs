@@ -13,6 +13,7 @@ use http::header::ACCEPT_ENCODING;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{Api, ApiClient};
+use orlop_container::image::reference::ImageName;
 use orlop_telemetry::metrics::Exposition;
 use orlop_types::core::v1::Secret;
 use parking_lot::Mutex;
@@ -34,13 +35,25 @@ pub(crate) struct Shared {
     pub(crate) health_changed: Arc<Notify>,
 }
 
+/// Whose credentials a request has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Identity {
+    Anonymous,
+    /// The endpoint's credentials are added, if it has a Secret.
+    Endpoint,
+    /// It contains a pod's credentials. They could be the cause of any failure, so the result neither changes the
+    /// endpoint's health nor pauses other requests.
+    Pod,
+}
+
 /// A request whose URL is within the endpoint's grant.
 pub(crate) struct Outgoing<'a> {
     pub(crate) request: reqwest::Request,
     /// The namespace that is charged for it.
     pub(crate) namespace: &'a str,
-    /// Whether the endpoint's credentials are added.
-    pub(crate) uses_secret: bool,
+    pub(crate) identity: Identity,
+    /// Selects the entry if the endpoint's Secret is an image pull secret.
+    pub(crate) image: Option<&'a ImageName>,
     /// Knows the secrets that the request already contains.
     pub(crate) redactor: Redactor,
     /// Checked after all waiting, immediately before the request is sent.
@@ -49,7 +62,14 @@ pub(crate) struct Outgoing<'a> {
 
 impl<'a> Outgoing<'a> {
     pub(crate) fn new(request: reqwest::Request, namespace: &'a str) -> Self {
-        Self { request, namespace, uses_secret: true, redactor: Redactor::default(), is_leader: &|| true }
+        Self {
+            request,
+            namespace,
+            identity: Identity::Endpoint,
+            image: None,
+            redactor: Redactor::default(),
+            is_leader: &|| true,
+        }
     }
 }
 
@@ -74,7 +94,7 @@ pub(crate) struct EndpointClient {
     pub(crate) base: Url,
     pub(crate) limits: EffectiveLimits,
     pub(crate) health: Health,
-    api: Arc<dyn ApiClient>,
+    pub(crate) api: Arc<dyn ApiClient>,
     http: OnceLock<Result<Client, Arc<ClientError>>>,
     limiter: Limiter,
     pauses: Mutex<Pauses>,
@@ -120,8 +140,10 @@ impl EndpointClient {
 
     /// Sends a request once. Cancel-safe, but the server may have received a cancelled request.
     pub(crate) async fn send(&self, outgoing: Outgoing<'_>) -> Result<Incoming, GatewayError> {
-        let mut attempt = Attempt { health: &self.health, start: Instant::now(), phase: Phase::Waiting };
-        let has_credentials = outgoing.uses_secret && !self.endpoint.secret_name.is_empty();
+        let identity = outgoing.identity;
+        let mut attempt =
+            Attempt { health: &self.health, identity, start: Instant::now(), phase: Phase::Waiting };
+        let has_credentials = identity == Identity::Endpoint && !self.endpoint.secret_name.is_empty();
 
         let result = async {
             let _permit = self.wait_for_turn(outgoing.namespace).await?;
@@ -136,11 +158,12 @@ impl EndpointClient {
         let duration = attempt.start.elapsed();
         match &result {
             Ok(response) => {
-                self.health.record(duration, self.classify(response.status, duration, has_credentials))
+                let is_authenticated = has_credentials || identity == Identity::Pod;
+                attempt.record(duration, self.classify(response.status, duration, is_authenticated));
             }
             Err(error) => {
                 if let Some(failure) = error.failure() {
-                    self.health.record(duration, Some(failure));
+                    attempt.record(duration, Some(failure));
                 }
             }
         }
@@ -172,9 +195,9 @@ impl EndpointClient {
         outgoing: Outgoing<'_>,
         has_credentials: bool,
     ) -> Result<Incoming, GatewayError> {
-        let Outgoing { mut request, namespace, mut redactor, is_leader, .. } = outgoing;
+        let Outgoing { mut request, namespace, identity, image, mut redactor, is_leader } = outgoing;
         if has_credentials {
-            self.credentials(request.url()).await?.apply(&self.base, &mut request, &mut redactor);
+            self.credentials(request.url(), image).await?.apply(&self.base, &mut request, &mut redactor);
         }
 
         if self.is_revoked.load(Ordering::SeqCst) {
@@ -186,17 +209,18 @@ impl EndpointClient {
 
         let response = self.transfer(request, redactor).await?;
         // Cloud plugins handle the header themselves.
-        if let Some(value) = response.header("retry-after").filter(|_| self.endpoint.is_named()) {
+        let may_pause = self.endpoint.is_named() && identity != Identity::Pod;
+        if let Some(value) = response.header("retry-after").filter(|_| may_pause) {
             self.pauses.lock().observe(namespace, response.status, value);
         }
         Ok(response)
     }
 
     /// Reads the Secret for every request, so that a change takes effect immediately.
-    async fn credentials(&self, url: &Url) -> Result<Credentials, GatewayError> {
+    async fn credentials(&self, url: &Url, image: Option<&ImageName>) -> Result<Credentials, GatewayError> {
         let name = &self.endpoint.secret_name;
         let credentials = match Api::<Secret>::namespaced(&*self.api, NAMESPACE).get(name).await {
-            Ok(secret) => Credentials::read(&secret, &self.plugin, &self.endpoint, url),
+            Ok(secret) => Credentials::read(&secret, &self.plugin, &self.endpoint, url, image),
             Err(error) if error.is_not_found() => Err(CredentialsError::NotFound),
             Err(error) if error.is(orlop_apimachinery::Reason::Forbidden) => {
                 Err(CredentialsError::Forbidden(self.plugin.to_string()))
@@ -288,8 +312,18 @@ enum Phase {
 /// Records a request that its caller cancels.
 struct Attempt<'a> {
     health: &'a Health,
+    identity: Identity,
     start: Instant,
     phase: Phase,
+}
+
+impl Attempt<'_> {
+    fn record(&self, duration: Duration, failure: Option<Failure>) {
+        match self.identity {
+            Identity::Pod => self.health.count(duration, failure),
+            Identity::Anonymous | Identity::Endpoint => self.health.record(duration, failure),
+        }
+    }
 }
 
 impl Drop for Attempt<'_> {
@@ -304,6 +338,6 @@ impl Drop for Attempt<'_> {
                 Some(Failure { reason: Reason::Slow, message })
             }
         };
-        self.health.record(duration, failure);
+        self.record(duration, failure);
     }
 }

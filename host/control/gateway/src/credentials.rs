@@ -8,6 +8,8 @@ use crate::redaction::{MIN_FRAGMENT, Redactor};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use orlop_container::image::credentials::{Keyring, MalformedKeyring};
+use orlop_container::image::reference::ImageName;
 use orlop_types::core::v1::Secret;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
@@ -31,6 +33,16 @@ pub enum CredentialsError {
     HostNotListed(String),
     #[error("it must have the key `token`, or the keys `username` and `password`")]
     MissingKeys,
+    #[error(
+        "it must be an image pull secret, or have the key `token`, or the keys `username` and `password`"
+    )]
+    MissingRegistryKeys,
+    #[error(transparent)]
+    Keyring(#[from] MalformedKeyring),
+    #[error("its Docker configuration has no entry for {0}; add one")]
+    RegistryNotListed(String),
+    #[error("its entry for {0} must have a username and a password, not only a token")]
+    NoPassword(String),
     #[error("its key `header` is not a valid header name")]
     HeaderName,
     #[error("its `token` contains characters that cannot be in a header")]
@@ -48,12 +60,13 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// Reads the credentials for a request of `plugin` to `url`.
+    /// Reads the credentials for a request of `plugin` to `url`. `image` is set for a request to a registry.
     pub(crate) fn read(
         secret: &Secret,
         plugin: &str,
         endpoint: &Endpoint,
         url: &Url,
+        image: Option<&ImageName>,
     ) -> Result<Self, CredentialsError> {
         if !lists(secret, "plugins", |name| name == plugin) {
             return Err(CredentialsError::PluginNotListed(plugin.to_owned()));
@@ -80,20 +93,39 @@ impl Credentials {
                 credentials.secrets.extend(parts.rfind(|part| part.len() >= MIN_FRAGMENT).map(str::to_owned));
                 credentials.secrets.extend([token.trim().to_owned(), token]);
             }
-            [None, None, Some(user), Some(password)] => {
-                let both = format!("{user}:{password}");
-                credentials.set_header("authorization", &format!("Basic {}", STANDARD.encode(&both)))?;
-
-                // Some APIs take their key as the username. Redacting their password `X` would corrupt every response.
-                let is_placeholder =
-                    password.len() == 1 || matches!(&*password, "api_token" | "x-oauth-basic");
-                let secret = if is_placeholder && user.len() >= MIN_FRAGMENT { user } else { password };
-                credentials.secrets.extend([both, secret]);
-            }
+            [None, None, Some(user), Some(password)] => credentials.set_login(user, password)?,
             [None, None, None, None] if credentials.url.is_some() => {}
-            _ => return Err(CredentialsError::MissingKeys),
+            _ => credentials.set_registry_login(secret, image.ok_or(CredentialsError::MissingKeys)?)?,
         }
         Ok(credentials)
+    }
+
+    fn set_login(&mut self, user: String, password: String) -> Result<(), CredentialsError> {
+        let both = format!("{user}:{password}");
+        self.set_header("authorization", &format!("Basic {}", STANDARD.encode(&both)))?;
+
+        // Some APIs take their key as the username. Redacting their password `X` would corrupt every response.
+        let is_placeholder = password.len() == 1 || matches!(&*password, "api_token" | "x-oauth-basic");
+        let secret = if is_placeholder && user.len() >= MIN_FRAGMENT { user } else { password };
+        self.secrets.extend([both, secret]);
+        Ok(())
+    }
+
+    /// Uses the most specific entry of an image pull secret.
+    fn set_registry_login(&mut self, secret: &Secret, image: &ImageName) -> Result<(), CredentialsError> {
+        let keyring = keyring(secret)?.ok_or(CredentialsError::MissingRegistryKeys)?;
+        if !keyring.has_registry_of(image) {
+            return Err(CredentialsError::RegistryNotListed(image.domain.clone()));
+        }
+
+        // An invalid Secret counts as an outage, so an image outside the entries' paths is looked up anonymously.
+        match keyring.lookup(image).into_iter().next() {
+            Some(entry) if entry.password.is_empty() => {
+                Err(CredentialsError::NoPassword(image.domain.clone()))
+            }
+            Some(entry) => self.set_login(entry.username, entry.password),
+            None => Ok(()),
+        }
     }
 
     fn set_header(&mut self, name: &str, value: &str) -> Result<(), CredentialsError> {
@@ -146,6 +178,11 @@ impl Credentials {
     }
 }
 
+/// Returns `None` unless it is an image pull secret.
+pub(crate) fn keyring(secret: &Secret) -> Result<Option<Keyring>, MalformedKeyring> {
+    Keyring::of_secret(|key| Some(&secret.data.as_ref()?.get(key)?.0))
+}
+
 fn key(secret: &Secret, name: &str) -> Option<String> {
     let text = String::from_utf8(secret.data.as_ref()?.get(name)?.0.clone()).ok()?;
     Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty())
@@ -169,6 +206,7 @@ mod tests {
             "cloud",
             &Endpoint::default(),
             &url.parse().unwrap(),
+            None,
         )?;
         let (name, value) = read.headers.iter().next().unwrap();
         Ok(format!("{name}: {}", value.to_str().unwrap()))
@@ -209,6 +247,7 @@ mod tests {
                 "cloud",
                 &Endpoint::default(),
                 &url,
+                None,
             )
             .unwrap();
 
@@ -239,6 +278,7 @@ mod tests {
                 "cloud",
                 &Endpoint::default(),
                 &url,
+                None,
             )
             .unwrap();
             assert_eq!(read.secrets, [&format!("{user}:{password}"), redacted]);
@@ -260,6 +300,7 @@ mod tests {
             "cloud",
             &Endpoint::default(),
             &"https://a.example".parse().unwrap(),
+            None,
         );
         assert!(matches!(read, Err(CredentialsError::PluginNotListed(_))));
     }

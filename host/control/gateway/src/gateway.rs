@@ -36,7 +36,8 @@ impl Drop for Grant {
 }
 
 impl Gateway {
-    /// `api` must be allowed to get Services, and the Secrets in `kube-system`.
+    /// `api` must be allowed to get Services, and the Secrets in `kube-system`. The pull Secrets of pods are used where it
+    /// may get Secrets and ServiceAccounts.
     pub fn new(api: Arc<dyn ApiClient>) -> Self {
         let shared = Shared { api, in_flight: Arc::default(), health_changed: Arc::default() };
         Self { shared, grants: Mutex::default(), clouds: Mutex::default() }

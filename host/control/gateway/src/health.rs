@@ -45,6 +45,11 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// Returns the label `result` of the metrics.
+    fn result(failure: Option<&Self>) -> &'static str {
+        failure.map_or("Success", |failure| failure.reason.as_str())
+    }
+
     pub(crate) fn to_problem(&self, name: &str) -> EndpointProblem {
         EndpointProblem {
             name: name.to_owned(),
@@ -82,9 +87,17 @@ impl Health {
 
     /// Counts a request, and makes its result the endpoint's state.
     pub(crate) fn record(&self, duration: Duration, failure: Option<Failure>) {
-        let result = failure.as_ref().map_or("Success", |failure| failure.reason.as_str());
+        let result = Failure::result(failure.as_ref());
         self.set(failure);
+        self.add(result, duration);
+    }
 
+    /// Counts a request whose result says nothing about the endpoint.
+    pub(crate) fn count(&self, duration: Duration, failure: Option<Failure>) {
+        self.add(Failure::result(failure.as_ref()), duration);
+    }
+
+    fn add(&self, result: &'static str, duration: Duration) {
         let mut state = self.state.lock();
         *state.requests.entry(result).or_default() += 1;
         state.duration += duration;

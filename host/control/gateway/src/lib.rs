@@ -10,6 +10,7 @@
 //!   records its health. It uses no proxy and follows no redirect.
 //! - Credentials are redacted from everything that a plugin receives.
 //! - Endpoints share no queue and no connection.
+//! - A pod's pull Secrets affect only its own namespace: not the results of others, and not the endpoint's health.
 #![forbid(unsafe_code)]
 
 mod address;

@@ -4,13 +4,13 @@ use crate::client::Outgoing;
 use crate::endpoint::SideEffectClass;
 use crate::error::GatewayError;
 use crate::gateway::Gateway;
-use crate::images::ImageError;
+use crate::images::{ImageError, LookUp, LookUpFailure};
 use crate::message::{Request, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::ErrorChain;
 use orlop_container::image::reference::ImageName;
-use orlop_queries::{DeclaredQueries, Https, Image, Origin, Outbound, Outcome, SideEffects};
+use orlop_queries::{DeclaredQueries, Https, Image, Origin, Outbound, Outcome, PullSecrets, SideEffects};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,13 +38,11 @@ impl Outbound for Revision {
     }
 
     async fn image(&self, query: &Image, origin: Origin<'_>) -> Outcome {
-        match self.look_up(query, origin).await {
-            Ok(result) => Outcome::Result(result),
-            Err(error) => {
-                let message = format!("image {:.500}: {}", query.reference, ErrorChain(&error));
-                if error.is_outage() { Outcome::Error(message) } else { Outcome::Refused(message) }
-            }
-        }
+        image_outcome(query, self.look_up(query, origin, None).await)
+    }
+
+    async fn pod_image(&self, query: &Image, origin: Origin<'_>, secrets: &PullSecrets) -> Outcome {
+        image_outcome(query, self.look_up(query, origin, Some(secrets)).await)
     }
 }
 
@@ -73,7 +71,12 @@ impl Revision {
         Response::unchanged(incoming, &client.endpoint)
     }
 
-    async fn look_up(&self, query: &Image, origin: Origin<'_>) -> Result<Value, ImageError> {
+    async fn look_up(
+        &self,
+        query: &Image,
+        origin: Origin<'_>,
+        pull_secrets: Option<&PullSecrets>,
+    ) -> Result<Value, LookUpFailure> {
         if !self.declared.images {
             return Err(GatewayError::NotDeclared("images").into());
         }
@@ -84,7 +87,19 @@ impl Revision {
         let registry = matching.max_by_key(|registry| registry.prefix().len()).ok_or_else(|| {
             GatewayError::RegistryNotGranted { plugin: self.plugin.clone(), registry: image.domain.clone() }
         })?;
-        registry.look_up(&image, &query.public_keys, origin.namespace).await
+
+        let namespace = origin.namespace;
+        registry.look_up(&LookUp { image: &image, pems: &query.public_keys, namespace, pull_secrets }).await
+    }
+}
+
+fn image_outcome(query: &Image, result: Result<Value, LookUpFailure>) -> Outcome {
+    match result {
+        Ok(result) => Outcome::Result(result),
+        Err(failure) => {
+            let message = format!("image {:.500}: {failure}", query.reference);
+            if failure.error.is_outage() { Outcome::Error(message) } else { Outcome::Refused(message) }
+        }
     }
 }
 

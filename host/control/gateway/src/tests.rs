@@ -3,6 +3,7 @@
 mod cloud;
 mod https;
 mod images;
+mod pull_secrets;
 mod server;
 
 use crate::credentials::NAMESPACE;

@@ -16,6 +16,7 @@ mod builtins;
 mod confinement;
 mod declarations;
 mod endpoints;
+mod exceptions;
 mod hooks;
 mod jobs;
 mod leadership;
@@ -93,6 +94,7 @@ pub struct PluginManager {
 
 struct Startup {
     builtins_loaded: watch::Sender<bool>,
+    exceptions_loaded: watch::Sender<bool>,
     users_loaded: watch::Sender<bool>,
     complete: watch::Sender<bool>,
     timeout: Duration,
@@ -161,6 +163,7 @@ impl PluginManager {
             versions: watch::Sender::default(),
             startup: Startup {
                 builtins_loaded: watch::Sender::new(false),
+                exceptions_loaded: watch::Sender::new(false),
                 users_loaded: watch::Sender::new(false),
                 complete: watch::Sender::new(false),
                 timeout: STARTUP_TIMEOUT,

@@ -254,6 +254,7 @@ impl PluginSystem {
         Arc::new(MonitorStreams {
             monitor: self.monitor.clone(),
             masters: self.manager.masters().clone(),
+            sets: self.manager.sets(),
             kubeconfig: self.options.kubeconfig.clone(),
         })
     }

@@ -1,5 +1,7 @@
-//! The metrics that a plugin reports itself. They belong to the `Plugin` object, so they outlive its revisions.
+//! The metrics that a plugin reports itself, and its denials. They belong to the `Plugin` object, so they outlive its
+//! revisions.
 
+use crate::denials::Denials;
 use orlop_plugin::Sample;
 use orlop_plugin::manifest::{Metric, MetricKind};
 use orlop_telemetry::metrics::Exposition;
@@ -14,7 +16,10 @@ const STALE_AFTER: Duration = Duration::from_secs(3600);
 
 /// The series of one plugin.
 #[derive(Default)]
-pub struct CustomMetrics(Mutex<State>);
+pub struct CustomMetrics {
+    state: Mutex<State>,
+    pub denials: Denials,
+}
 
 #[derive(Default)]
 struct State {
@@ -37,7 +42,7 @@ struct Series {
 impl CustomMetrics {
     /// Adds the samples of a call to a revision with the metrics `declared`.
     pub fn record(&self, declared: &[Metric], samples: Vec<Sample>, now: Instant) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         for sample in samples {
             let Some(metric) = declared.get(sample.metric) else { continue };
 
@@ -62,14 +67,14 @@ impl CustomMetrics {
 
     /// Removes the gauges, because this master no longer calls the plugin.
     pub fn remove_gauges(&self) {
-        self.0.lock().series.retain(|_, series| series.kind == MetricKind::Counter);
+        self.state.lock().series.retain(|_, series| series.kind == MetricKind::Counter);
     }
 
     /// Removes the series that are stale or no longer `declared`, and adds the others to `out`.
     pub fn expose(&self, plugin: &str, declared: &[&Metric], now: Instant, out: &mut Exposition) {
         let help: BTreeMap<_, _> =
             declared.iter().map(|metric| (exposed_name(metric), &metric.help)).collect();
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
 
         // Idle counters are removed only if they keep new series out.
         let is_full = state.series.len() >= MAX_SERIES;

@@ -24,6 +24,8 @@
 //! - [`health`], [`latency`]: failure counts, the circuit breaker and the durations of calls
 //! - [`custom_metrics`]: the metrics that plugins report themselves
 //! - [`selection`]: the object and namespace selectors of admission plugins
+//! - [`exceptions`]: the requests that PolicyExceptions exempt from admission plugins
+//! - [`denials`]: the counts of denials, and the recent ones
 //! - [`manifest_names`], [`vocabulary`]: detection of misspelt names
 //! - [`results`]: the checks of plugins' results for unknown fields
 //! - [`sections`]: the manifest sections of the scheduler and the controller manager
@@ -40,7 +42,9 @@ pub mod comparison;
 pub mod crds;
 pub mod custom_metrics;
 pub mod declarations;
+pub mod denials;
 pub mod discovery;
+pub mod exceptions;
 pub mod health;
 pub mod interpreter;
 pub mod latency;
@@ -61,6 +65,7 @@ pub mod scope;
 pub mod sections;
 pub mod selection;
 mod set;
+pub mod settings;
 pub mod tap;
 pub mod trial;
 pub mod vocabulary;

@@ -33,6 +33,7 @@ use orlop_apimachinery::{ErrorChain, Gvr, Object, names};
 use orlop_config_schema::ConfigError;
 use orlop_gateway::Endpoint;
 use orlop_plugin::manifest::Permission;
+use orlop_plugin::manifest::policy::{ExistingViolations, Mode, Workloads, check_patterns};
 use orlop_plugin::{Digest, PluginError, hinted};
 use orlop_plugin_api::ConditionReason;
 use orlop_plugin_api::annotations::{MODULE, SKIP_TRIAL};
@@ -315,6 +316,16 @@ pub struct PluginSpec {
     pub namespace_selector: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object_selector: Option<Value>,
+    /// This field and the next three replace what an admission plugin declares; see [`super::settings`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<Mode>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub workloads: Option<Workloads>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub existing_violations: Option<ExistingViolations>,
+    /// Names, with `*` anywhere. An empty list removes the declared exemptions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exempt_namespaces: Option<Vec<String>>,
     /// The endpoints that the plugin may call.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<Endpoint>,
@@ -387,6 +398,7 @@ impl PluginSpec {
         let field = |path, message: &str| Err(SpecError::Field { path, message: message.to_owned() });
         self.source.check()?;
         check_namespaces(self.namespaces.as_ref())?;
+        check_exempt_namespaces(self.exempt_namespaces.as_deref().unwrap_or_default())?;
         self.selection()?;
         if self.audit.as_ref().and_then(|audit| audit.interval_seconds).is_some_and(|seconds| seconds < 10) {
             return field("audit.intervalSeconds", "must be at least 10");
@@ -405,10 +417,10 @@ impl PluginSpec {
         self.rollout.as_ref().map_or(Ok(()), Rollout::check)
     }
 
-    /// Parses the selectors.
+    /// Returns what the spec alone selects. A policy's source can declare more; see [`Selection::of`].
     ///
     /// # Errors
-    /// Fails if one is malformed.
+    /// Fails if a selector is malformed.
     pub fn selection(&self) -> Result<Selection, SpecError> {
         Selection::from_spec(self)
     }
@@ -482,6 +494,17 @@ pub fn check_namespaces(namespaces: Option<&BTreeSet<String>>) -> Result<(), Spe
     }
 }
 
+fn check_exempt_namespaces(patterns: &[String]) -> Result<(), SpecError> {
+    let invalid = |message| SpecError::Field { path: "exemptNamespaces", message };
+
+    if patterns.len() > MAX_NAMESPACES {
+        return Err(invalid(format!(
+            "must have at most {MAX_NAMESPACES} entries; use patterns such as prod-*"
+        )));
+    }
+    check_patterns(patterns).map_err(|error| invalid(error.to_string()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -515,6 +538,11 @@ mod tests {
             (json!({ "source": { "file": "a" }, "namespaces": [] }), "spec.namespaces: must have 1 to"),
             (json!({ "revision": 1, "namespaces": ["*"] }), "is not the name of a namespace"),
             (json!({ "source": { "file": "a", "chunks": [] } }), "spec.source: exactly one of"),
+            (json!({ "source": { "file": "a" }, "mode": "Audit" }), "expected `Deny` or `Warn`"),
+            (
+                json!({ "source": { "file": "a" }, "exemptNamespaces": ["a b"] }),
+                "spec.exemptNamespaces: `a b` must be one name or pattern",
+            ),
             (json!({ "source": { "url": "x" } }), "unknown field `url`"),
             (json!({ "source": { "inlin": "x" } }), "did you mean `inline`?"),
             (

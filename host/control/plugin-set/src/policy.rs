@@ -340,10 +340,28 @@ impl PluginPolicy {
         self.host_config.insert(name.to_owned(), config.clone());
     }
 
-    /// Returns the object's failure policy, otherwise the policy's, otherwise `Fail`.
+    /// Returns the object's failure policy, otherwise the policy's, otherwise `Fail`. If the manifest is known, use
+    /// [`Self::effective_failure_policy`].
     pub fn failure_policy(&self, plugin: PluginName<'_>, reported: Option<FailurePolicy>) -> FailurePolicy {
-        let ruled = || parse_failure_policy(&self.rule(plugin).failure_policy?);
-        reported.or_else(ruled).unwrap_or_default()
+        reported.or_else(|| self.ruled_failure_policy(plugin)).unwrap_or_default()
+    }
+
+    /// Returns the spec's failure policy, otherwise this policy's, otherwise the one that the source declares, otherwise
+    /// `Ignore` in mode `Warn`, otherwise `Fail`.
+    pub fn effective_failure_policy(
+        &self,
+        object: &str,
+        spec: &PluginSpec,
+        manifest: &Manifest,
+    ) -> FailurePolicy {
+        spec.failure_policy()
+            .or_else(|| self.ruled_failure_policy(PluginName { object, manifest: &manifest.name }))
+            .or_else(|| super::settings::default_failure_policy(spec, manifest))
+            .unwrap_or_default()
+    }
+
+    fn ruled_failure_policy(&self, plugin: PluginName<'_>) -> Option<FailurePolicy> {
+        parse_failure_policy(&self.rule(plugin).failure_policy?)
     }
 }
 

@@ -1,10 +1,13 @@
-//! `spec.namespaceSelector` and `spec.objectSelector`, with the meaning that they have for Kubernetes' webhooks, and
-//! `spec.namespaces`.
+//! The requests that an admission plugin checks: its selectors, with the meaning that they have for Kubernetes' webhooks,
+//! the patterns for the names of namespaces, and `spec.namespaces`.
 
 use crate::object::{PluginSpec, SpecError};
+use crate::settings::{NamespacePatterns, PolicySettings};
 use orlop_apimachinery::selector::Selector;
 use orlop_apimachinery::{Object, raw};
 use orlop_client::Confinement;
+use orlop_client::admission::AdmissionRequest;
+use orlop_types::resources::NAMESPACES;
 use serde_json::Value;
 
 pub fn selects(selector: &Selector, new: Option<&Value>, old: Option<&Object>) -> bool {
@@ -17,6 +20,7 @@ pub fn selects(selector: &Selector, new: Option<&Value>, old: Option<&Object>) -
 pub struct Selection {
     namespace: Option<Selector>,
     object: Option<Selector>,
+    names: NamespacePatterns,
     pub confinement: Confinement,
     /// Whether the plugin is called only by audits.
     pub is_audit_only: bool,
@@ -24,10 +28,19 @@ pub struct Selection {
 
 impl Selection {
     pub(crate) fn from_spec(spec: &PluginSpec) -> Result<Self, SpecError> {
+        Self::of(spec, &PolicySettings::from_spec(spec))
+    }
+
+    /// Returns the effective selection. A staged plugin has [`crate::ActivePlugin::selection`].
+    ///
+    /// # Errors
+    /// Fails if a selector is malformed.
+    pub fn of(spec: &PluginSpec, settings: &PolicySettings) -> Result<Self, SpecError> {
         Ok(Self {
+            names: settings.namespaces.clone(),
             confinement: Confinement::new(spec.namespaces.as_ref()),
             is_audit_only: spec.audit.as_ref().is_some_and(|audit| audit.only),
-            ..Self::new(spec.namespace_selector.as_ref(), spec.object_selector.as_ref())?
+            ..Self::new(settings.namespace_selector.as_ref(), settings.object_selector.as_ref())?
         })
     }
 
@@ -45,7 +58,7 @@ impl Selection {
 
     /// Whether it hides no request of the namespaces to which the plugin is confined.
     pub const fn is_everything(&self) -> bool {
-        self.namespace.is_none() && self.object.is_none() && !self.is_audit_only
+        self.namespace.is_none() && self.object.is_none() && self.names.is_everything() && !self.is_audit_only
     }
 
     /// Whether the labels of namespaces matter.
@@ -54,13 +67,31 @@ impl Selection {
         self.namespace.is_some()
     }
 
+    /// Whether a request is selected, apart from the labels of its namespace.
+    #[must_use]
+    pub fn takes_request(&self, request: &AdmissionRequest) -> bool {
+        let AdmissionRequest { gvr, namespace, name, .. } = request;
+        let is_namespace = gvr.group.is_empty() && gvr.resource == NAMESPACES.resource;
+
+        self.confinement.receives(gvr, namespace)
+            && self.takes_namespace_name(if is_namespace { name } else { namespace })
+            && self.takes_object(request.object.as_ref(), request.old_object.as_deref())
+    }
+
+    /// Whether the patterns select the Namespace with this name and its contents. They always select the empty name,
+    /// which other cluster-scoped objects have as their namespace.
+    #[must_use]
+    pub fn takes_namespace_name(&self, name: &str) -> bool {
+        name.is_empty() || self.names.matches(name)
+    }
+
     /// Whether the new or the old object matches, so that removing a label cannot evade a check.
     #[must_use]
     pub fn takes_object(&self, new: Option<&Value>, old: Option<&Object>) -> bool {
         self.object.as_ref().is_none_or(|selector| selects(selector, new, old))
     }
 
-    /// Whether this Namespace and its contents are selected.
+    /// Whether the labels of this Namespace select it and its contents.
     #[must_use]
     pub fn takes_namespace(&self, namespace: &Value) -> bool {
         self.namespace

@@ -4,6 +4,7 @@
 
 use super::comparison::Candidate;
 use super::custom_metrics::CustomMetrics;
+use super::exceptions::Exceptions;
 use super::health::Health;
 use super::names::Names;
 use super::object::{AuditSpec, PluginSpec, StageError};
@@ -91,8 +92,7 @@ impl ActivePlugin {
     /// Whether a policy gives it the settings with which it was staged.
     pub fn has_settings(&self, policy: &PluginPolicy) -> bool {
         super::policy::is_same(&self.options, &self.options_under(policy))
-            && policy.failure_policy(self.policy_name(), self.facts.spec.failure_policy())
-                == self.failure_policy
+            && self.failure_policy_under(policy) == self.failure_policy
     }
 
     /// Checks that a policy allows its source and its signature.
@@ -204,6 +204,8 @@ pub struct PluginSet {
     pub enabled_elsewhere: BTreeSet<String>,
     /// The planners that the scheduler calls.
     pub planners: Roles,
+    /// The PolicyExceptions. Another set is published when one changes or expires.
+    pub exceptions: Arc<Exceptions>,
 }
 
 impl PluginSet {

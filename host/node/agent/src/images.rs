@@ -295,19 +295,14 @@ impl ImagePuller {
 
 /// Returns a Secret's credentials for the image's registry, the most specific first.
 fn matching(secret: &Secret, image: &str) -> Vec<AuthConfig> {
-    let data = |key| secret.data.as_ref()?.get(key);
-    let keyring = match (data(".dockerconfigjson"), data(".dockercfg")) {
-        (Some(json), _) => Keyring::parse(&json.0),
-        (None, Some(old)) => Keyring::parse_legacy(&old.0),
-        (None, None) => return Vec::new(),
-    };
-    if keyring.is_none() {
+    let keyring = Keyring::of_secret(|key| Some(&secret.data.as_ref()?.get(key)?.0)).unwrap_or_else(|_| {
         tracing::warn!(
             namespace = secret.metadata.namespace,
             name = secret.metadata.name,
             "an image pull secret is malformed"
         );
-    }
+        None
+    });
     keyring.zip(ImageName::parse(image).ok()).map(|(keyring, name)| keyring.lookup(&name)).unwrap_or_default()
 }
 

@@ -245,6 +245,20 @@ pub(crate) async fn examine(
     nodes
 }
 
+/// Examines what `orlop attach` runs on Kubernetes. Returns `None` if nothing is attached.
+pub async fn examine_attached(client: &HttpsClient) -> Option<Report> {
+    let listed = orlop_client::DynamicApi::dynamic(client, &orlop_types::resources::PLUGINS, "").list().await;
+    if listed.is_err_and(|error| error.is_not_found()) {
+        return None;
+    }
+
+    let mut report = Report { has_reached_api: true, ..Report::default() };
+    let installed: Vec<Plugin> = read::list(client, &ListOptions::default(), &mut report).await;
+    plugins::check(&installed, &mut report);
+    crate::exceptions::examine(client, &installed, &mut report).await;
+    Some(report)
+}
+
 async fn plugins_and_policies(client: &HttpsClient, report: &mut Report) {
     let all = ListOptions::default();
     let installed: Vec<Plugin> = read::list(client, &all, report).await;
@@ -257,6 +271,7 @@ async fn plugins_and_policies(client: &HttpsClient, report: &mut Report) {
     crate::policies::admission(&installed, report);
     crate::policies::plugin_grants(&installed, report);
     crate::policies::authorization(client, report).await;
+    crate::exceptions::examine(client, &installed, report).await;
 
     for profile in read::list::<SchedulerProfile>(client, &all, report).await {
         plugins::check_policy("schedulerprofile", profile.name(), &profile.status, report);

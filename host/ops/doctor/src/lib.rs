@@ -14,6 +14,7 @@ mod batch;
 mod cluster;
 mod devices;
 mod dns;
+mod exceptions;
 mod exits;
 mod finding;
 pub mod firewall;
@@ -35,6 +36,7 @@ pub mod store;
 mod views;
 pub mod volumes;
 
+pub use cluster::examine_attached;
 pub use exits::{Code, Failure};
 pub use finding::{Finding, Notice, Report, Severity};
 pub use policies::{POLICY_FILE_PROBLEMS, binds_any_role};

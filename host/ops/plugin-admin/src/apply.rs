@@ -6,6 +6,7 @@ use crate::delegation::BindOptions;
 use crate::dry_run::{self, Objects};
 use crate::endpoints::EndpointFlags;
 use crate::lookup::get;
+use crate::policy_settings::{self, PolicyFlags};
 use crate::rbac::{self, Revisions};
 use crate::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, signature};
 use crate::waiting::until;
@@ -26,7 +27,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// How to apply a module. A setting that is absent keeps its current value, except for the signature.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The name of the Plugin object. The default comes from the manifest.
     pub name: Option<String>,
@@ -47,6 +48,7 @@ pub struct Options {
     pub namespaces: Option<Vec<String>>,
     /// Whether to remove the confinement.
     pub all_namespaces: bool,
+    pub policy: PolicyFlags,
     /// Whether the module stays in shadow until it is promoted.
     pub shadow: bool,
     /// Whether the revision decides even if it fails on existing objects.
@@ -61,7 +63,7 @@ pub struct Options {
 }
 
 /// Returns the settings that do not depend on the cluster.
-fn settings(options: &Options, found: &Inspection) -> Result<ApplySettings> {
+pub(crate) fn settings(options: &Options, found: &Inspection) -> Result<ApplySettings> {
     ensure!(options.grant || !options.roles.is_set(), "--bind and --bind-any-role require --grant");
 
     let signed = options.key.as_ref().map(|key| registry::sign(key, found.digest)).transpose()?;
@@ -71,6 +73,7 @@ fn settings(options: &Options, found: &Inspection) -> Result<ApplySettings> {
             options.all_namespaces,
             found.manifest.kind,
         )?,
+        policy: options.policy.to_change(found.manifest.kind)?,
         config: options.config.as_deref().map(config).transpose()?,
         signature: options.signature.as_deref().map(signature).transpose()?.or(signed),
         shadow: options.shadow,
@@ -106,13 +109,23 @@ pub fn render(
     wasm: &[u8],
     found: &Inspection,
 ) -> Result<Option<Objects>> {
-    let progress = environment.progress;
-    let mut settings = settings(options, found)?;
     if options.location == ModuleLocation::Cluster
         && let Some(parts) = program::split(wasm)?
     {
         check_disclosure(&parts.files)?;
     }
+    objects(environment, options, wasm, found)
+}
+
+/// Like [`render`], for objects that are not printed, and may therefore have any file of the project.
+pub fn objects(
+    environment: &Environment,
+    options: &Options,
+    wasm: &[u8],
+    found: &Inspection,
+) -> Result<Option<Objects>> {
+    let progress = environment.progress;
+    let mut settings = settings(options, found)?;
     let mut located = options.location.clone().locate(environment, wasm)?;
 
     let name = options.name.clone().unwrap_or_else(|| cluster::kebab(&found.manifest.name));
@@ -237,6 +250,9 @@ pub async fn install(
     }
     if matches!(verdict, Verdict::Failure) && !is_change && is_refused_by_trial(&get(session, &name).await?) {
         progress.note("the plugin is unchanged, so this is the result of its earlier trial");
+    }
+    if options.policy.mode.is_none() && current.is_some() && matches!(verdict, Verdict::Success) {
+        policy_settings::note_kept_mode(session, &name).await?;
     }
     if matches!(verdict, Verdict::Failure) && kept_config {
         progress.note("the previous version's configuration was kept; replace it with --config");

@@ -6,11 +6,14 @@ use crate::lookup::get_object;
 use crate::{Session, kinds, module, spec};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use orlop_admission_adapter::audit::{Auditor, Finding};
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{Object, Reason};
 use orlop_client::{DynamicApi, HttpsClient};
 use orlop_gateway::Gateway;
 use orlop_plugin::Kind;
+use orlop_plugin_set::exceptions::{Exceptions, PluginExceptions};
 use orlop_plugin_set::object::PluginSpec;
+use orlop_plugin_set::selection::Selection;
+use orlop_plugin_set::settings::{PolicySettings, check_config};
 use orlop_plugin_tools::workbench::{Guest, Workbench};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,13 +26,15 @@ pub struct Options {
     pub namespace: Option<String>,
     /// Replaces the configuration of the spec. See [`spec::config`].
     pub config: Option<String>,
+    /// See [`exceptions`]. A file has none.
+    pub exceptions: PluginExceptions,
 }
 
 /// An object that the plugin would not allow unchanged and without a warning.
 pub struct Reported<'a> {
     pub resource: &'a str,
     pub object: &'a Object,
-    /// `refused`, `changed`, `warned` or `failed`.
+    /// `refused`, `changed`, `warned`, `failed` or `skipped`.
     pub outcome: &'static str,
     pub reason: String,
 }
@@ -54,6 +59,7 @@ pub async fn audit(
     let guest = workbench.open(&plugin, &config);
     let guest = guest.map_err(|failure| anyhow!("the plugin failed to start: {}", failure.message))?;
     let Guest::Admission(slot) = guest else { bail!("only admission plugins can be audited") };
+    check_config(plugin.manifest(), &slot.plugin().options().config)?;
 
     let declared = plugin.manifest().queries.as_ref().filter(|_| !spec.endpoints.is_empty());
     let outbound = declared.map(|declared| {
@@ -61,7 +67,9 @@ pub async fn audit(
         gateway.set_endpoints(&options.plugin, &spec.endpoints);
         gateway.outbound(&options.plugin, declared)
     });
-    let mut auditor = Auditor::new(*slot, spec.selection()?, client.clone(), outbound);
+    let settings = PolicySettings::new(&spec, plugin.manifest(), &slot.plugin().options().config);
+    let mut auditor = Auditor::new(*slot, Selection::of(&spec, &settings)?, client.clone(), outbound);
+    auditor.set_exceptions(options.exceptions);
 
     let namespaces =
         options.namespace.map(|only| [only].into()).or(spec.namespaces).unwrap_or([String::new()].into());
@@ -95,9 +103,23 @@ pub async fn load(session: &Session, name: &str) -> Result<(Option<Vec<u8>>, Plu
     Ok((wasm, spec))
 }
 
+/// Returns the exceptions from a Plugin, or none if the user may not list them.
+pub async fn exceptions(session: &Session, name: &str) -> Result<PluginExceptions> {
+    match Exceptions::list(&session.client).await {
+        Err(error) if error.is(Reason::Forbidden) => {
+            session
+                .progress()
+                .warning("you may not list PolicyExceptions, so excepted objects are reported too");
+            Ok(PluginExceptions::default())
+        }
+        listed => Ok(listed.context("cannot list the PolicyExceptions")?.for_plugin(name)),
+    }
+}
+
 /// Returns the word for an outcome, and its reason unless the object is allowed unchanged.
 fn describe(finding: Finding) -> (&'static str, Option<String>) {
     match finding {
+        Finding { exception: Some(_), .. } => ("skipped", finding.skip_message()),
         Finding { error: Some(error), .. } => ("failed", Some(error)),
         Finding { denial: Some(denial), .. } => ("refused", Some(denial)),
         Finding { changes, .. } if !changes.is_empty() => ("changed", Some(changes.join(", "))),

@@ -42,8 +42,9 @@ impl AuditChange {
 pub(crate) fn describe(plugin: &Plugin) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     if let Some(audit) = &plugin.status.audit {
-        let counts = audit.summary.as_ref().map(|AuditSummary { pass, fail, warn, error }| {
-            format!(": {pass} pass, {fail} fail, {warn} warn, {error} error")
+        let counts = audit.summary.as_ref().map(|AuditSummary { pass, fail, warn, error, skip }| {
+            let skip = if *skip > 0 { format!(", {skip} skip") } else { String::new() };
+            format!(": {pass} pass, {fail} fail, {warn} warn, {error} error{skip}")
         });
         lines.push(("audit", format!("{}{}", audit.state, counts.unwrap_or_default())));
         lines.extend(audit.message.clone().map(|message| ("", message)));

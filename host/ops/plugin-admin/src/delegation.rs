@@ -13,7 +13,7 @@ const ORDINARY_VERBS: [&str; 8] =
     ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"];
 
 /// The roles that the operator lets a plugin bind.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct BindOptions {
     pub bind: Vec<Role>,
     pub bind_any_role: bool,

@@ -42,8 +42,9 @@ pub(crate) struct DraftSpec {
     pub(crate) endpoints: Option<Unchecked<Vec<Value>>>,
     pub(crate) audit: Option<Unchecked<Map<String, Value>>>,
     pub(crate) stranded_finalizers: Option<Unchecked<Map<String, Value>>>,
+    /// The settings that are only ever replaced, and those that no command changes.
     #[serde(flatten)]
-    other: Map<String, Value>,
+    pub(crate) other: Map<String, Value>,
 }
 
 impl Draft {

@@ -5,7 +5,8 @@
 //! version (its digest, signature, source, pause, promotion and pinned revision) are never kept.
 
 use crate::audit_settings::AuditChange;
-use crate::draft::Draft;
+use crate::draft::{Draft, DraftSpec};
+use crate::policy_settings::PolicyChange;
 use crate::{Environment, promotion};
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
@@ -41,10 +42,11 @@ const SIGNATURE_BYTES: usize = 64;
 pub(crate) const DEV_PROJECT: &str = "orlop.dev/dev-project";
 
 /// Where the masters find the module.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ModuleLocation {
     /// In the object: as source files if the module is a program that fits there, and otherwise embedded. A module that
     /// is too large for that is in PluginChunks.
+    #[default]
     Cluster,
     /// In this file on each master.
     File(String),
@@ -180,6 +182,14 @@ impl Confinement {
         check_namespaces(Some(&namespaces)).context("--namespaces")?;
         Ok(Self::Set(namespaces))
     }
+
+    pub(crate) fn apply(&self, spec: &mut DraftSpec) {
+        match self {
+            Self::Keep => {}
+            Self::Remove => spec.namespaces = None,
+            Self::Set(names) => spec.namespaces = Some(Unchecked::Valid(names.iter().cloned().collect())),
+        }
+    }
 }
 
 /// The settings to apply with a new module. A field that is `None`, `false` or empty keeps its current value, except
@@ -187,6 +197,7 @@ impl Confinement {
 #[derive(Debug, Default)]
 pub(crate) struct ApplySettings {
     pub(crate) confinement: Confinement,
+    pub(crate) policy: PolicyChange,
     pub(crate) config: Option<Value>,
     pub(crate) signature: Option<String>,
     /// Whether the module stays in shadow until it is promoted.
@@ -241,11 +252,8 @@ pub(crate) fn revise(
     spec.revision = None;
     spec.enabled = None;
 
-    match &settings.confinement {
-        Confinement::Keep => {}
-        Confinement::Remove => spec.namespaces = None,
-        Confinement::Set(names) => spec.namespaces = Some(Unchecked::Valid(names.iter().cloned().collect())),
-    }
+    settings.confinement.apply(spec);
+    settings.policy.apply(spec);
     if let Some(config) = &settings.config {
         spec.config = Some(config.clone());
     }

@@ -2,13 +2,14 @@
 
 use crate::lookup::get_object;
 use crate::permissions::namespaces;
-use crate::{Session, attached, cluster, format_error, permissions, rbac, skip_if_forbidden};
+use crate::{Session, attached, cluster, format_error, permissions, rbac, skip_if_forbidden, streams};
 use anyhow::Result;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::selector::format_label_selector;
+use orlop_plugin::Kind;
 use orlop_plugin_api::{
     AuditState, CanaryStatus, ConditionReason, ConditionType, Example, HookDifferences, Plugin, PluginState,
-    RolloutMetrics, ShadowStatus,
+    RolloutMetrics, ShadowStatus, StoredSpec,
 };
 use orlop_types::prelude::*;
 use std::sync::Arc;
@@ -86,6 +87,7 @@ pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
     {
         lines.extend(selector.as_ref().map(|selector| (label, format_label_selector(selector))));
     }
+    lines.extend(describe_settings(&plugin.spec));
 
     is_healthy &= status.audit.as_ref().is_none_or(|audit| audit.state != AuditState::Incomplete);
     lines.extend(crate::audit_settings::describe(&plugin));
@@ -112,7 +114,8 @@ pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
     }
 
     let client = &session.client;
-    is_healthy &= attached::outage(session).await.is_none();
+    let is_running = attached::outage(session).await.is_none();
+    is_healthy &= is_running;
     match rbac::unbound_namespaces(client, &plugin).await {
         Ok(unbound) if unbound.is_empty() => {}
         Ok(unbound) => {
@@ -157,8 +160,38 @@ pub async fn summarize(session: &Session, name: &str) -> Result<Summary> {
         Err(error) => lines.push(("permissions", format_error(&error))),
     }
 
+    if is_running && status.kind == Kind::Admission.as_str() {
+        lines.extend(describe_denials(session, name).await);
+    }
+
     lines.retain(|(_, text)| !text.is_empty());
     Ok(Summary { plugin, object, is_healthy, lines })
+}
+
+/// Lists the settings of a policy that its spec sets. The others are as its source declares them.
+fn describe_settings(spec: &StoredSpec) -> Vec<(&'static str, String)> {
+    let settings = [
+        ("exempt", spec.exempt_namespaces().map(|names| names.join(", "))),
+        ("mode", spec.mode.clone()),
+        ("workloads", spec.workloads.clone()),
+        ("existing", spec.existing_violations.as_ref().map(|choice| format!("violations: {choice}"))),
+    ];
+    settings.into_iter().filter_map(|(label, text)| Some((label, text?))).collect()
+}
+
+/// The denials need the permission to read the plugin's log, which the rest of the status does not.
+async fn describe_denials(session: &Session, name: &str) -> Vec<(&'static str, String)> {
+    match streams::recent_denials(session, name).await {
+        Ok(denials) => denials.iter().map(|denial| (denial.action.as_str(), denial.to_string())).collect(),
+        Err(error) => {
+            let progress = session.progress();
+            progress.note(&format!(
+                "cannot read the recent denials: {}",
+                progress.printable(&format_error(&error))
+            ));
+            Vec::new()
+        }
+    }
 }
 
 /// Lists the examples of a shadow, under the hook at which they occurred if it has hooks. Scores come last, because

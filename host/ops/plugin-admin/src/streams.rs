@@ -1,4 +1,4 @@
-//! Reads a running plugin's log and Events, and records its calls.
+//! Reads a running plugin's log, denials and Events, and records its calls.
 
 use crate::Session;
 use crate::attached::is_attached;
@@ -9,6 +9,7 @@ use futures::{AsyncBufReadExt, Stream, StreamExt, TryStreamExt, stream};
 use orlop_apimachinery::ErrorChain;
 use orlop_attach::diagnostics::{self, DiagnosticsError, Purpose};
 use orlop_client::{Api, ListOptions, check_name};
+use orlop_plugin_set::denials::{self, Denial};
 use orlop_plugin_set::monitor::peers::Lines;
 use orlop_plugin_set::record::{Entry, Header};
 use orlop_types::core::v1::Event;
@@ -96,6 +97,26 @@ pub async fn log_lines(
     let lines = open_log(session, name, tail, follow).await;
     let lines = lines.with_context(|| format!("cannot get the log of plugin.orlop.dev/{name}"))?;
     Ok(lines.map(|line| line.context("the log stream was interrupted")))
+}
+
+/// Returns the requests that a policy has recently denied or warned about on any master, oldest first.
+pub(crate) async fn recent_denials(session: &Session, name: &str) -> Result<Vec<Denial>> {
+    let lines = match replicas(session, name, Purpose::Logs).await? {
+        Some(replicas) => replicas.denials(name).await?,
+        None => {
+            let query = format!("{}=true&tailLines={}", denials::PARAMETER, denials::MAX_RECENT);
+            open(session, name, http::Method::GET, "log", &query).await?
+        }
+    };
+    let lines: Vec<String> = lines.try_collect().await?;
+
+    let progress = session.progress();
+    for gap in lines.iter().filter_map(|line| line.strip_prefix("... ")) {
+        progress.note(&format!("denials may be missing: {}", progress.printable(gap)));
+    }
+
+    // A master of release 0.4.0 responds with the plugin's log.
+    Ok(lines.iter().filter_map(|line| Denial::from_line(line)).collect())
 }
 
 /// Returns the Events about a plugin, oldest first.

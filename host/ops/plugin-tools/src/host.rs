@@ -7,7 +7,7 @@ use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
 use orlop_plugin_set::vocabulary::{self, Known, NameError};
-use orlop_plugin_set::{access, results, sections};
+use orlop_plugin_set::{access, results, sections, settings};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
 use orlop_scheduler_adapter::wasm::{Supervisor, WasmPlugin, convert_error};
 use serde_json::{Map, Value};
@@ -70,7 +70,8 @@ fn check_config(manifest: &Manifest, config: &Value) -> Result<(), ConfigRejecti
     orlop_config_schema::check(manifest.config_schema.as_ref(), config).map_err(|error| match error {
         ConfigError::Config { .. } => ConfigRejection::Invalid(error),
         _ => ConfigRejection::Schema(error),
-    })
+    })?;
+    settings::check_config(manifest, config.to_string().as_bytes()).map_err(ConfigRejection::Exemptions)
 }
 
 /// Rejects unknown fields. The API server drops them, so no plugin would ever see them.

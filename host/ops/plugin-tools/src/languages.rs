@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-pub(crate) use main_file::{creates_plugin, find as find_plugins, is_policy};
+pub(crate) use main_file::{creates_plugin, find as find_plugins, imported_modules, is_policy, is_test};
 
 /// Why the files of a plugin cannot be collected. Its author must fix them.
 #[derive(Debug, thiserror::Error)]

@@ -22,6 +22,8 @@ pub mod host;
 pub mod interpreters;
 pub mod json_file;
 pub mod languages;
+pub mod manifests;
+pub mod policy_directory;
 pub mod project;
 mod reconcile;
 pub mod rego;

@@ -30,6 +30,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub(crate) use discovery::has_main_file;
+
 /// The file that specifies how a project is built.
 pub const PLAN_FILE: &str = "orlop-plugin.json";
 

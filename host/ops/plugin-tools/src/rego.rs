@@ -12,6 +12,7 @@ mod policies;
 mod program;
 mod resources;
 mod schema;
+mod settings;
 #[path = "../../../../plugins/interpreters/rego/src/source.rs"]
 mod source;
 pub mod suite;

@@ -2,6 +2,7 @@
 
 mod planner;
 
+use crate::verdict::without_violations;
 use crate::workbench::{Guest, Workbench};
 use orlop_plugin::{Compiled, Kind, Seed};
 use orlop_plugin_set::record::{Call, Entry, Failure, Outcome, RecordingError};
@@ -113,7 +114,7 @@ impl<'w> Guests<'w> {
     /// Makes a recorded call, or returns `None` if a planner's different decision has made it meaningless.
     pub(crate) fn perform(&mut self, instance: u64, call: &Call, recorded: &Outcome) -> Option<Outcome> {
         Some(match self.guests.get_mut(&instance) {
-            Some(Ok(Player::Guest(guest))) => guest.perform(call),
+            Some(Ok(Player::Guest(guest))) => without_violations(call, guest.perform(call)),
             Some(Ok(Player::Planner(planner))) => planner.perform(call, recorded)?,
             Some(Err(failure)) => Outcome::Failure(failure.clone()),
             None => Outcome::Failure(Failure {
@@ -155,6 +156,7 @@ pub fn replay(
                 replay.not_opened.extend(guests.open(instance, &config));
             }
             Entry::Called { instance, call, outcome, seed, now } => {
+                let outcome = without_violations(&call, outcome);
                 guests.set_time(instance, now);
                 guests.repeat_seed(instance, seed);
                 let Some(replayed) = guests.perform(instance, &call, &outcome) else {

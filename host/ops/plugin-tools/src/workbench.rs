@@ -60,6 +60,9 @@ pub enum ConfigRejection {
     /// The manifest's `configSchema` is itself invalid.
     #[error(transparent)]
     Schema(ConfigError),
+    /// The field that `exemptNamespacesFrom` names is not a list of namespaces.
+    #[error(transparent)]
+    Exemptions(orlop_plugin_set::object::SpecError),
 }
 
 /// The host's adapters and checks. They are injected, so that tests can replace them.

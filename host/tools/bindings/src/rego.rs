@@ -9,6 +9,7 @@ const WORLD: &str = "package orlop:rego; world rego {
     include orlop:admission/admission@2.0.0;
     export orlop:extensions/interpreter@1.0.0;
     export orlop:extensions/description@1.0.0;
+    export orlop:extensions/request-reads@1.0.0;
 }";
 
 pub(crate) fn write(wit: &Path) -> Result<()> {

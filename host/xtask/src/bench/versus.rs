@@ -10,7 +10,7 @@ use crate::{prerequisites, progress};
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use options::System;
-pub(crate) use options::{AttachOptions, Options, RegoOptions, StartOptions};
+pub(crate) use options::{AttachOptions, ManyPoliciesOptions, Options, RegoOptions, StartOptions};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -80,6 +80,27 @@ pub(crate) fn run_attach(binary: Option<PathBuf>, options: AttachOptions) -> Res
     let mut command = benchmark(Profile::Release, "attach");
     command.args([format!("--rounds={rounds}"), format!("--scale={scale}")]);
     command.arg("--kubernetes").arg(kubernetes.map_or_else(install_kubernetes, Ok)?);
+
+    prerequisites::packages_to_run()?;
+    command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);
+    build_and_exec(command)
+}
+
+pub(crate) fn run_many_policies(binary: Option<PathBuf>, options: &ManyPoliciesOptions) -> Result<()> {
+    let ManyPoliciesOptions { variants, policies, pods, only_orlop: _, kubernetes } = options;
+    ensure_root()?;
+
+    let mut command = benchmark(Profile::Release, "many-policies");
+    let names = variants.iter().filter_map(ValueEnum::to_possible_value);
+    command.args(names.map(|variant| format!("--variants={}", variant.get_name())));
+    command.args([format!("--policies={policies}"), format!("--pods={pods}")]);
+    command.arg("--plugin-cache").arg(artifacts::plugin_cache());
+
+    if variants.iter().any(|variant| options.measures_kubernetes(*variant)) {
+        command.arg("--kubernetes").arg(kubernetes.clone().map_or_else(install_kubernetes, Ok)?);
+    } else {
+        command.arg("--only-orlop");
+    }
 
     prerequisites::packages_to_run()?;
     command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);

@@ -231,11 +231,11 @@ impl Analysis {
     }
 }
 
-fn dotted(expr: &Expr) -> String {
+pub(crate) fn dotted(expr: &Expr) -> String {
     Reference::new(expr).path().unwrap_or_default().join(".")
 }
 
-fn qualify(module: &Module, name: &str) -> String {
+pub(crate) fn qualify(module: &Module, name: &str) -> String {
     format!("data.{}.{name}", dotted(&module.package.refr))
 }
 

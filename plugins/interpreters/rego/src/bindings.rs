@@ -1363,6 +1363,235 @@ pub mod exports {
                         * ::core::mem::size_of::<*const u8>()],
                 );
             }
+            /// Exported by an admission plugin that can tell what a call has read. Since Orlop 0.5.0.
+            ///
+            /// The host then sends one request in each call. It reuses a verdict for all requests that agree in the values that were read,
+            /// unless the call has used a clock, random numbers, an endpoint, the log or a metric.
+            ///
+            /// The host also leaves the fields that no call has read out of `object` and `old-object`. If a call reads such a field, the
+            /// host discards its result, and repeats the call with the whole objects. An object that would become empty gets the key
+            /// U+0000 instead.
+            #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+            pub mod request_reads {
+                #[used]
+                #[doc(hidden)]
+                static __FORCE_SECTION_REF: fn() = super::super::super::super::__link_custom_section_describing_imports;
+                use super::super::super::super::_rt;
+                #[derive(Clone)]
+                pub enum Reads {
+                    /// Everything that the call has read. Returning more only costs speed.
+                    ///
+                    /// A path starts with `object`, `oldObject`, `name`, `namespace`, `dryRun`, `attributes` or `now`, and covers everything
+                    /// below its last key. `attributes` stands for `user`, `options` and `audit`. The other fields of the request and the
+                    /// answers to queries always count as read, except `seed`. An empty path means that the verdict cannot be reused.
+                    ///
+                    /// A path through an array reads the array's length, and continues in each item. The last key `""` reads whether an
+                    /// object exists or is empty, or any other value without the fields of the objects in it.
+                    Paths(_rt::Vec<_rt::Vec<_rt::String>>),
+                    /// The same paths as this instance has last returned.
+                    Unchanged,
+                    /// The plugin has changed its state, or cannot rule that out. The text tells its author why. From then on, the host
+                    /// calls the plugin for every request, with the whole objects.
+                    Stateful(_rt::String),
+                }
+                impl ::core::fmt::Debug for Reads {
+                    fn fmt(
+                        &self,
+                        f: &mut ::core::fmt::Formatter<'_>,
+                    ) -> ::core::fmt::Result {
+                        match self {
+                            Reads::Paths(e) => {
+                                f.debug_tuple("Reads::Paths").field(e).finish()
+                            }
+                            Reads::Unchanged => {
+                                f.debug_tuple("Reads::Unchanged").finish()
+                            }
+                            Reads::Stateful(e) => {
+                                f.debug_tuple("Reads::Stateful").field(e).finish()
+                            }
+                        }
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_latest_cabi<T_: Guest>() -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result0 = { T_::latest() };
+                        let ptr1 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result0 {
+                            Reads::Paths(e) => {
+                                *ptr1.add(0).cast::<u8>() = (0i32) as u8;
+                                let vec4 = e;
+                                let len4 = vec4.len();
+                                let layout4 = _rt::alloc::Layout::from_size_align(
+                                        vec4.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    )
+                                    .unwrap();
+                                let (result4, _cleanup4) = wit_bindgen::rt::Cleanup::new(
+                                    layout4,
+                                );
+                                if let Some(cleanup) = _cleanup4 {
+                                    cleanup.forget();
+                                }
+                                for (i, e) in vec4.into_iter().enumerate() {
+                                    let base = result4
+                                        .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let vec3 = e;
+                                        let len3 = vec3.len();
+                                        let layout3 = _rt::alloc::Layout::from_size_align(
+                                                vec3.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                                ::core::mem::size_of::<*const u8>(),
+                                            )
+                                            .unwrap();
+                                        let (result3, _cleanup3) = wit_bindgen::rt::Cleanup::new(
+                                            layout3,
+                                        );
+                                        if let Some(cleanup) = _cleanup3 {
+                                            cleanup.forget();
+                                        }
+                                        for (i, e) in vec3.into_iter().enumerate() {
+                                            let base = result3
+                                                .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                            {
+                                                let vec2 = (e.into_bytes()).into_boxed_slice();
+                                                let ptr2 = vec2.as_ptr().cast::<u8>();
+                                                let len2 = vec2.len();
+                                                ::core::mem::forget(vec2);
+                                                *base
+                                                    .add(::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>() = len2;
+                                                *base.add(0).cast::<*mut u8>() = ptr2.cast_mut();
+                                            }
+                                        }
+                                        *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len3;
+                                        *base.add(0).cast::<*mut u8>() = result3;
+                                    }
+                                }
+                                *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len4;
+                                *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = result4;
+                            }
+                            Reads::Unchanged => {
+                                *ptr1.add(0).cast::<u8>() = (1i32) as u8;
+                            }
+                            Reads::Stateful(e) => {
+                                *ptr1.add(0).cast::<u8>() = (2i32) as u8;
+                                let vec5 = (e.into_bytes()).into_boxed_slice();
+                                let ptr5 = vec5.as_ptr().cast::<u8>();
+                                let len5 = vec5.len();
+                                ::core::mem::forget(vec5);
+                                *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len5;
+                                *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr5.cast_mut();
+                            }
+                        }
+                        ptr1
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_latest<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {
+                                let l1 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l2 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base8 = l1;
+                                let len8 = l2;
+                                for i in 0..len8 {
+                                    let base = base8
+                                        .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let l3 = *base.add(0).cast::<*mut u8>();
+                                        let l4 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        let base7 = l3;
+                                        let len7 = l4;
+                                        for i in 0..len7 {
+                                            let base = base7
+                                                .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                            {
+                                                let l5 = *base.add(0).cast::<*mut u8>();
+                                                let l6 = *base
+                                                    .add(::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                _rt::cabi_dealloc(l5, l6, 1);
+                                            }
+                                        }
+                                        _rt::cabi_dealloc(
+                                            base7,
+                                            len7 * (2 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        );
+                                    }
+                                }
+                                _rt::cabi_dealloc(
+                                    base8,
+                                    len8 * (2 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                            }
+                            1 => {}
+                            _ => {
+                                let l9 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l10 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                _rt::cabi_dealloc(l9, l10, 1);
+                            }
+                        }
+                    }
+                }
+                pub trait Guest {
+                    /// Describes the latest call of `mutate` or `validate`. Before the first call, it returns `stateful` or no paths.
+                    #[allow(async_fn_in_trait)]
+                    fn latest() -> Reads;
+                }
+                #[doc(hidden)]
+                macro_rules! __export_orlop_extensions_request_reads_1_0_0_cabi {
+                    ($ty:ident with_types_in $($path_to_types:tt)*) => {
+                        const _ : () = { #[unsafe (export_name =
+                        "orlop:extensions/request-reads@1.0.0#latest")] unsafe extern "C"
+                        fn export_latest() -> * mut u8 { unsafe { $($path_to_types)*::
+                        _export_latest_cabi::<$ty > () } } #[unsafe (export_name =
+                        "cabi_post_orlop:extensions/request-reads@1.0.0#latest")] unsafe
+                        extern "C" fn _post_return_latest(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_latest::<$ty > (arg0) } } };
+                    };
+                }
+                #[doc(hidden)]
+                pub(crate) use __export_orlop_extensions_request_reads_1_0_0_cabi;
+                #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                struct _RetArea(
+                    [::core::mem::MaybeUninit<
+                        u8,
+                    >; 3 * ::core::mem::size_of::<*const u8>()],
+                );
+                static mut _RET_AREA: _RetArea = _RetArea(
+                    [::core::mem::MaybeUninit::uninit(); 3
+                        * ::core::mem::size_of::<*const u8>()],
+                );
+            }
         }
         pub mod types {
             /// Initialization of an instance. Every plugin exports this interface.
@@ -1617,6 +1846,7 @@ mod _rt {
         }
     }
     pub use alloc_crate::string::String;
+    pub use alloc_crate::alloc;
     pub unsafe fn string_lift(bytes: Vec<u8>) -> String {
         if cfg!(debug_assertions) {
             String::from_utf8(bytes).unwrap()
@@ -1635,7 +1865,6 @@ mod _rt {
             val != 0
         }
     }
-    pub use alloc_crate::alloc;
     extern crate alloc as alloc_crate;
 }
 /// Generates `#[unsafe(no_mangle)]` functions to export the specified type as
@@ -1668,6 +1897,9 @@ macro_rules! __export_rego_impl {
         exports::orlop::extensions::description::__export_orlop_extensions_description_1_0_0_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::orlop::extensions::description);
         $($path_to_types_root)*::
+        exports::orlop::extensions::request_reads::__export_orlop_extensions_request_reads_1_0_0_cabi!($ty
+        with_types_in $($path_to_types_root)*::
+        exports::orlop::extensions::request_reads); $($path_to_types_root)*::
         exports::orlop::types::lifecycle::__export_orlop_types_lifecycle_1_0_0_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::orlop::types::lifecycle);
         $($path_to_types_root)*::
@@ -1683,25 +1915,27 @@ pub(crate) use __export_rego_impl as export;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 799] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa4\x05\x01A\x02\x01\
-A\x0a\x01B\x02\x01@\x02\x05levely\x07messages\x01\0\x04\0\x03log\x01\0\x03\0\x15\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 912] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x95\x06\x01A\x02\x01\
+A\x0c\x01B\x02\x01@\x02\x05levely\x07messages\x01\0\x04\0\x03log\x01\0\x03\0\x15\
 orlop:types/log@1.0.0\x05\0\x01B\x04\x01p}\x01j\0\x01s\x01@\x01\x06source\0\0\x01\
 \x04\0\x04load\x01\x02\x04\0\"orlop:extensions/interpreter@1.0.0\x05\x01\x01B\x03\
 \x01j\x01s\x01s\x01@\0\0\0\x04\0\x08describe\x01\x01\x04\0\"orlop:extensions/des\
-cription@1.0.0\x05\x02\x01B\x06\x01p}\x01j\0\x01s\x01@\x01\x06config\0\0\x01\x04\
-\0\x04init\x01\x02\x01@\0\0\x01\x04\0\x09self-test\x01\x03\x04\0\x1borlop:types/\
-lifecycle@1.0.0\x05\x03\x01B\x11\x01p}\x01p\0\x01r\x0e\x09operationy\x05groups\x07\
-versions\x08resources\x0bsubresources\x04kinds\x09namespaces\x04names\x07dry-run\
-\x7f\x06object\0\x0aold-object\0\x07context\x01\x0aattributes\0\x04seedw\x04\0\x07\
-request\x03\0\x02\x01q\x04\x05allow\x01\0\0\x04deny\x01\0\0\x03ask\x01\0\0\x04fa\
-il\x01s\0\x04\0\x07outcome\x03\0\x04\x01o\x02ss\x01q\x02\x07warning\x01s\0\x10au\
-dit-annotation\x01\x06\0\x04\0\x07message\x03\0\x07\x01p\x08\x01r\x02\x07outcome\
-\x05\x08messages\x09\x04\0\x07verdict\x03\0\x0a\x01p\x03\x01p\x0b\x01@\x01\x08re\
-quests\x0c\0\x0d\x04\0\x06mutate\x01\x0e\x04\0\x08validate\x01\x0e\x04\0\x1corlo\
-p:admission/plugin@2.0.0\x05\x04\x04\0\x0forlop:rego/rego\x04\0\x0b\x0a\x01\0\x04\
-rego\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\
-\x10wit-bindgen-rust\x060.61.1";
+cription@1.0.0\x05\x02\x01B\x06\x01ps\x01p\0\x01q\x03\x05paths\x01\x01\0\x09unch\
+anged\0\0\x08stateful\x01s\0\x04\0\x05reads\x03\0\x02\x01@\0\0\x03\x04\0\x06late\
+st\x01\x04\x04\0$orlop:extensions/request-reads@1.0.0\x05\x03\x01B\x06\x01p}\x01\
+j\0\x01s\x01@\x01\x06config\0\0\x01\x04\0\x04init\x01\x02\x01@\0\0\x01\x04\0\x09\
+self-test\x01\x03\x04\0\x1borlop:types/lifecycle@1.0.0\x05\x04\x01B\x11\x01p}\x01\
+p\0\x01r\x0e\x09operationy\x05groups\x07versions\x08resources\x0bsubresources\x04\
+kinds\x09namespaces\x04names\x07dry-run\x7f\x06object\0\x0aold-object\0\x07conte\
+xt\x01\x0aattributes\0\x04seedw\x04\0\x07request\x03\0\x02\x01q\x04\x05allow\x01\
+\0\0\x04deny\x01\0\0\x03ask\x01\0\0\x04fail\x01s\0\x04\0\x07outcome\x03\0\x04\x01\
+o\x02ss\x01q\x02\x07warning\x01s\0\x10audit-annotation\x01\x06\0\x04\0\x07messag\
+e\x03\0\x07\x01p\x08\x01r\x02\x07outcome\x05\x08messages\x09\x04\0\x07verdict\x03\
+\0\x0a\x01p\x03\x01p\x0b\x01@\x01\x08requests\x0c\0\x0d\x04\0\x06mutate\x01\x0e\x04\
+\0\x08validate\x01\x0e\x04\0\x1corlop:admission/plugin@2.0.0\x05\x05\x04\0\x0for\
+lop:rego/rego\x04\0\x0b\x0a\x01\0\x04rego\x03\0\0\0G\x09producers\x01\x0cprocess\
+ed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

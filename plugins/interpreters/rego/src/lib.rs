@@ -14,6 +14,7 @@ mod conventions;
 mod definitions;
 mod edits;
 mod files;
+mod flow;
 mod forms;
 mod grammar;
 mod heads;
@@ -24,6 +25,7 @@ mod negation;
 mod patterns;
 mod policies;
 mod program;
+mod reads;
 mod review;
 mod source;
 mod subresource;
@@ -32,7 +34,7 @@ mod template;
 mod verdict;
 
 use bindings::exports::orlop::admission::plugin::{self, Message, Outcome, Request, Verdict};
-use bindings::exports::orlop::extensions::{description, interpreter};
+use bindings::exports::orlop::extensions::{description, interpreter, request_reads};
 use bindings::exports::orlop::types::lifecycle;
 use bindings::orlop::types::log::log;
 use policies::{Mode, Policies};
@@ -62,6 +64,10 @@ fn with_policies<T>(call: impl FnOnce(&mut Policies) -> anyhow::Result<T>) -> Re
     POLICIES.with_borrow_mut(|policies| {
         call(policies.as_mut().ok_or("the module has no policies")?).map_err(explain)
     })
+}
+
+fn start_call() {
+    POLICIES.with_borrow_mut(|policies| policies.iter_mut().for_each(|it| it.reads.start_call()));
 }
 
 /// regorus starts an error with an empty line and an excerpt. A table shows only the first line, so that gets the position
@@ -100,11 +106,19 @@ impl lifecycle::Guest for Plugin {
 
 impl plugin::Guest for Plugin {
     fn mutate(requests: Vec<Request>) -> Vec<Verdict> {
+        start_call();
         requests.iter().map(|_| verdict::allow()).collect()
     }
 
     fn validate(requests: Vec<Request>) -> Vec<Verdict> {
+        start_call();
         let decide = |request| with_policies(|policies| policies.validate(request));
         requests.iter().map(|request| decide(request).unwrap_or_else(verdict::internal_error)).collect()
+    }
+}
+
+impl request_reads::Guest for Plugin {
+    fn latest() -> request_reads::Reads {
+        with_policies(|policies| Ok(policies.reads.latest())).unwrap_or_else(request_reads::Reads::Stateful)
     }
 }

@@ -1,5 +1,6 @@
 //! Decides whether a constraint applies to an object, by Gatekeeper's rules for `spec.match`.
 
+use crate::flow::Selection;
 use crate::json::{string, text};
 use crate::program::Match;
 use crate::review::Review;
@@ -84,6 +85,32 @@ impl<'a> Subject<'a> {
 
 pub(crate) fn matches_any(criteria: &Match, subjects: &[Subject<'_>], namespace: &Value) -> Result<bool> {
     subjects.iter().try_fold(false, |found, subject| Ok(found || subject.matches(criteria, namespace)?))
+}
+
+/// Returns the fields of an object that a [`Subject`] reads for these criteria, except for the name of a Namespace.
+pub(crate) fn selection<'a>(criteria: impl Iterator<Item = &'a Match>) -> Selection {
+    let mut object = Selection::default();
+    object.field("apiVersion");
+    object.field("kind");
+    let metadata = object.field("metadata");
+    metadata.field("namespace");
+
+    for criteria in criteria {
+        if !criteria.name.is_empty() {
+            metadata.field("name");
+            metadata.field("generateName");
+        }
+        for key in criteria.label_selector.iter().chain(&criteria.namespace_selector).flat_map(label_keys) {
+            metadata.field("labels").field(key);
+        }
+    }
+    object
+}
+
+fn label_keys(selector: &serde_json::Value) -> impl Iterator<Item = &str> {
+    let labels = selector["matchLabels"].as_object().into_iter().flat_map(|labels| labels.keys());
+    let expressions = selector["matchExpressions"].as_array().into_iter().flatten();
+    labels.map(String::as_str).chain(expressions.filter_map(|expression| expression["key"].as_str()))
 }
 
 fn matches_wildcard(pattern: &str, name: &str) -> bool {

@@ -1,8 +1,10 @@
 //! Applies all constraints to a request, and derives the manifest from them.
 
+use crate::flow::Selection;
 use crate::inventory::{self, List};
-use crate::matching::{Subject, matches_any};
+use crate::matching::{self, Subject, matches_any};
 use crate::program::{Action, Constraint, EnforcementPoint, Program, SyncedKind};
+use crate::reads::Reads;
 use crate::review::Review;
 use crate::template::Evaluator;
 use crate::verdict::{self, Findings};
@@ -28,7 +30,10 @@ pub(crate) struct Policies {
     evaluators: Vec<Evaluator>,
     /// By template and constraint.
     parameters: Vec<Vec<Value>>,
+    /// What the criteria of all constraints read of an object.
+    criteria: Selection,
     mode: Mode,
+    pub(crate) reads: Reads,
 }
 
 /// A constraint that matches the request.
@@ -54,7 +59,11 @@ impl Policies {
         let convert = |constraint: &Constraint| json::parse(constraint.parameters.to_string().as_bytes());
         let parameters =
             program.templates.iter().map(|template| template.constraints.iter().map(convert).collect());
-        Ok(Self { parameters: parameters.collect::<Result<_, _>>()?, program, evaluators, mode })
+        let parameters = parameters.collect::<Result<_, _>>()?;
+
+        let constraints = program.templates.iter().flat_map(|template| &template.constraints);
+        let criteria = matching::selection(constraints.map(|constraint| &constraint.criteria));
+        Ok(Self { program, evaluators, parameters, criteria, mode, reads: Reads::default() })
     }
 
     /// Requests only what a constraint needs, because each read needs a permission and a cache.
@@ -66,6 +75,9 @@ impl Policies {
             "limits": {"deadlineMilliseconds": DEADLINE_MILLISECONDS, "memoryBytes": MEMORY_BYTES},
             "admission": {"phases": ["validate"], "rules": self.program.rules, "oldObject": true},
         });
+        if let Some(policy) = &self.program.policy {
+            manifest["admission"]["policy"] = policy.clone();
+        }
 
         let mut reads = Vec::new();
         let templates = self.program.templates.iter().zip(&self.evaluators);
@@ -105,6 +117,14 @@ impl Policies {
     }
 
     pub(crate) fn validate(&mut self, request: &Request) -> Result<Verdict> {
+        let verdict = self.decide(request);
+        if verdict.is_err() || self.mode == Mode::Suite {
+            self.reads.add(&[]);
+        }
+        verdict
+    }
+
+    fn decide(&mut self, request: &Request) -> Result<Verdict> {
         let attributes = json::parse(&request.attributes)?;
         let answers = &attributes["answers"];
         let review = match self.mode {
@@ -115,6 +135,15 @@ impl Policies {
 
         let mut findings = Findings::new(review.point);
         let mut evaluations = select(&self.program, &self.parameters, &review, &mut findings);
+
+        self.reads.add_matching(&self.criteria, request, &review);
+        for evaluations in evaluations.chunk_by(|first, second| first.template == second.template) {
+            let evaluator = &self.evaluators[evaluations[0].template];
+            self.reads.add_input(&evaluator.input, request, &review);
+            if evaluator.needs.time {
+                self.reads.add(&["now"]);
+            }
+        }
 
         // One round asks for everything, and nothing is evaluated twice.
         let mut unanswered = Vec::new();

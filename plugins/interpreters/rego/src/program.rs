@@ -14,6 +14,9 @@ pub(crate) struct Program {
     pub(crate) excluded: ExcludedNamespaces,
     /// The manifest's `admission.rules`.
     pub(crate) rules: Vec<Value>,
+    /// The manifest's `admission.policy`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) policy: Option<Value>,
 }
 
 #[derive(Serialize, Deserialize)]

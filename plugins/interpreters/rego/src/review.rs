@@ -62,7 +62,7 @@ impl Review {
             _ => "UNKNOWN",
         };
         let mut old = json::parse(&request.old_object)?;
-        let mut new = if operation == "DELETE" { old.clone() } else { json::parse(&request.object)? };
+        let mut new = if is_deletion(request) { old.clone() } else { json::parse(&request.object)? };
 
         if request.subresource == "scale" && text(&new["kind"]) != "Scale" {
             old = subresource::scale(&old);
@@ -116,6 +116,11 @@ impl Review {
         let point = if is_audit { EnforcementPoint::Audit } else { EnforcementPoint::Webhook };
         Ok(Self { value, point, operation: operation.to_owned(), namespace })
     }
+}
+
+/// The `object` of a deletion's review is the stored object.
+pub(crate) fn is_deletion(request: &Request) -> bool {
+    request.operation == 3
 }
 
 fn parse_namespace(request: &Request) -> serde_json::Result<Value> {

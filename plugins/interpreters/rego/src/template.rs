@@ -1,6 +1,7 @@
 //! Compiles and evaluates the Rego of one template. Each has its own engine, so packages and libraries never collide.
 
 use crate::analysis::{self, Needs};
+use crate::flow::{self, Selection};
 use crate::syntax::{Reference, rule_name};
 use crate::{builtins, conventions, forms, grammar, heads, json, negation, patterns, program};
 use anyhow::{Context, Result, bail, ensure};
@@ -22,6 +23,8 @@ violation := found if {
 pub(crate) struct Evaluator {
     engine: Engine,
     pub(crate) needs: Needs,
+    /// What the template reads of `input`.
+    pub(crate) input: Selection,
 }
 
 impl Evaluator {
@@ -67,7 +70,7 @@ impl Evaluator {
 
         // This finds unsafe variables, and does the work that the first request would otherwise wait for.
         engine.compile_with_entrypoint(&VIOLATION.into()).with_context(|| template.file.clone())?;
-        Ok(Self { engine, needs })
+        Ok(Self { engine, needs, input: flow::input_selection(&modules) })
     }
 
     /// Sends the output of `print` to the log.

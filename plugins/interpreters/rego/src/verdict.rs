@@ -11,6 +11,8 @@ const MAX_WARNINGS: usize = 16;
 const MAX_WARNING_BYTES: usize = 4096;
 /// Keeps a batch of denials below the host's limit for a result.
 const MAX_MESSAGE_BYTES: usize = 32 << 10;
+/// The JSON around the message of a cause.
+const CAUSE_OVERHEAD_BYTES: usize = 36;
 
 pub(crate) struct Findings {
     point: EnforcementPoint,
@@ -18,11 +20,13 @@ pub(crate) struct Findings {
     warnings: Vec<String>,
     /// Why a constraint could not be decided.
     error: Option<String>,
+    /// Whether an error has taken the place of the violations of a constraint that denies.
+    has_failed: bool,
 }
 
 impl Findings {
     pub(crate) fn new(point: EnforcementPoint) -> Self {
-        Self { point, denials: Vec::new(), warnings: Vec::new(), error: None }
+        Self { point, denials: Vec::new(), warnings: Vec::new(), error: None, has_failed: false }
     }
 
     fn has_action(&self, constraint: &Constraint, action: Action) -> bool {
@@ -40,6 +44,7 @@ impl Findings {
         }
 
         let denies = self.has_action(constraint, Action::Deny);
+        self.has_failed |= denies && messages.is_err();
         for message in messages.unwrap_or_else(|error| vec![summarize(&error)]) {
             let message = format!("[{}] {message}", constraint.name);
             if !denies || self.has_action(constraint, Action::Warn) {
@@ -62,14 +67,11 @@ impl Findings {
 
     pub(crate) fn into_verdict(mut self) -> Verdict {
         // A denial takes precedence over an error, which the failure policy might ignore.
-        let verdict = match self.error {
-            Some(error) if self.denials.is_empty() => with_outcome(Outcome::Fail(error)),
+        let verdict = match &self.error {
+            Some(error) if self.denials.is_empty() => with_outcome(Outcome::Fail(error.clone())),
             _ if self.point == EnforcementPoint::Gator => with_status(&json!({"violations": self.denials})),
             _ if self.denials.is_empty() => allow(),
-            _ => {
-                let message = truncate(self.denials.join("\n"), MAX_MESSAGE_BYTES);
-                with_status(&json!({"code": 403, "reason": "Forbidden", "message": message}))
-            }
+            _ => self.denial(),
         };
 
         if self.warnings.len() > MAX_WARNINGS {
@@ -78,6 +80,20 @@ impl Findings {
         }
         let warnings = self.warnings.into_iter().map(|warning| truncate(warning, MAX_WARNING_BYTES));
         Verdict { messages: warnings.map(Message::Warning).collect(), ..verdict }
+    }
+
+    /// The host compares the causes with those of the stored object, so they are listed either completely or not at all.
+    fn denial(&self) -> Verdict {
+        let message = truncate(self.denials.join("\n"), MAX_MESSAGE_BYTES);
+        let cause_bytes: usize = self.denials.iter().map(|denial| denial.len() + CAUSE_OVERHEAD_BYTES).sum();
+        let fits = message.len() + cause_bytes <= MAX_MESSAGE_BYTES;
+        let mut status = json!({"code": 403, "reason": "Forbidden", "message": message});
+
+        if fits && !self.has_failed && self.error.is_none() {
+            let causes = self.denials.iter().map(|denial| json!({"reason": "Violation", "message": denial}));
+            status["details"] = json!({"causes": causes.collect::<Value>()});
+        }
+        with_status(&status)
     }
 }
 

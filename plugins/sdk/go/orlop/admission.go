@@ -1,6 +1,7 @@
 package orlop
 
 import (
+	"bytes"
 	"fmt"
 	"path"
 	"reflect"
@@ -96,12 +97,16 @@ func Mutate[T any](handler func(*AdmissionContext, T) error, resources ...Resour
 	checkMutable(t, map[reflect.Type]bool{})
 
 	return admission.declare("mutate", resources, decoding(func(ctx *AdmissionContext, obj T) error {
-		before := toTree(obj)
+		before := mustEncode(obj)
 		if err := handler(ctx, obj); err != nil {
 			return err
 		}
+		after := mustEncode(obj)
+		if bytes.Equal(before, after) {
+			return nil
+		}
 
-		merged, err := merge(mustDecode[any](ctx.object), before, toTree(obj), "")
+		merged, err := merge(mustDecode[any](ctx.object), mustDecode[any](before), mustDecode[any](after), "")
 		if err == nil {
 			ctx.object = mustEncode(merged)
 		}
@@ -180,7 +185,12 @@ func (a *admissionHandlers) describe(m *manifest) {
 	m.World = "orlop:admission/admission@2.0.0"
 	plugin.checkReads(false)
 	m.Queries = plugin.queries()
-	m.Admission = Object{"phases": phases, "rules": rules, "oldObject": needsOld}
+
+	section := Object{"phases": phases, "rules": rules, "oldObject": needsOld}
+	if plugin.info.Policy.isDeclared() {
+		section["policy"] = plugin.info.Policy
+	}
+	m.Admission = section
 }
 
 type admissionRequest struct {
@@ -239,7 +249,7 @@ func (a *admissionHandlers) decide(phase string, request *admissionRequest) verd
 		return verdict{outcome: outcomeAsk, value: mustEncode([]Object{r.query})}
 	case len(ctx.denials) > 0:
 		// A denial takes precedence over a later error, which the failure policy might ignore.
-		return verdict{outcomeDeny, request.forbidden(strings.Join(ctx.denials, "; ")), ctx.warnings}
+		return verdict{outcomeDeny, request.forbidden(ctx.denials, r.err == nil), ctx.warnings}
 	case r.err != nil:
 		return verdict{outcome: outcomeFail, value: []byte(strings.ToValidUTF8(errorText(r.err), "\uFFFD"))}
 	case phase == "mutate" && len(request.object) > 0:
@@ -259,7 +269,9 @@ func (r *admissionRequest) subject() []byte {
 	return []byte("{}")
 }
 
-func (r *admissionRequest) forbidden(message string) []byte {
+// forbidden lists the denials as causes only if the handlers have finished, because the host compares the causes with
+// those of the stored object.
+func (r *admissionRequest) forbidden(denials []string, isComplete bool) []byte {
 	subject := r.resource
 	details := Object{"kind": r.resource}
 	if r.group != "" {
@@ -270,7 +282,13 @@ func (r *admissionRequest) forbidden(message string) []byte {
 		subject += fmt.Sprintf(" %q", r.name)
 		details["name"] = r.name
 	}
+	if isComplete {
+		details["causes"] = each(denials, func(denial string) Object {
+			return Object{"reason": "Violation", "message": denial}
+		})
+	}
 
+	message := strings.Join(denials, "; ")
 	return mustEncode(Object{
 		"apiVersion": "v1", "kind": "Status", "metadata": Object{}, "status": "Failure",
 		"code": 403, "reason": "Forbidden", "message": subject + " is forbidden: " + message, "details": details,

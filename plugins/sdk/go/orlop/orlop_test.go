@@ -115,3 +115,52 @@ func TestQuantities(t *testing.T) {
 		}
 	}
 }
+
+func TestAPolicyDeclaresItsSettings(t *testing.T) {
+	restoreDeclarations(t)
+	Validate(func(*AdmissionContext, Object) error { return nil }, pods)
+	if manifest, err := generateManifest(); err != nil || strings.Contains(string(manifest), "policy") {
+		t.Errorf("without settings: got %s, %v", manifest, err)
+	}
+
+	Describe(Info{Policy: Policy{Mode: ModeWarn, ExemptNamespaces: []string{"kube-*"}}})
+	want := `"policy":{"mode":"Warn","exemptNamespaces":["kube-*"]}`
+	if manifest, err := generateManifest(); err != nil || !strings.Contains(string(manifest), want) {
+		t.Errorf("got %s, %v", manifest, err)
+	}
+}
+
+type otherHandlers struct{}
+
+func (otherHandlers) describe(*manifest) {}
+
+func TestOnlyAnAdmissionPluginHasPolicySettings(t *testing.T) {
+	restoreDeclarations(t)
+	setKind(otherHandlers{})
+	Describe(Info{Policy: Policy{Workloads: WorkloadsDeny}})
+
+	if _, err := generateManifest(); err == nil || !strings.Contains(err.Error(), "Info.Policy") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestADenialListsItsViolationsOnlyIfTheHandlerFinished(t *testing.T) {
+	restoreDeclarations(t)
+	var failure error
+	Validate(func(ctx *AdmissionContext, _ Object) error {
+		ctx.Deny("a")
+		ctx.Deny("b")
+		return failure
+	}, pods)
+	request := &admissionRequest{operation: Create, resource: "pods", object: []byte("{}"), attributes: []byte("{}")}
+
+	want := `"causes":[{"message":"a","reason":"Violation"},{"message":"b","reason":"Violation"}]`
+	if status := string(admission.decide("validate", request).value); !strings.Contains(status, want) {
+		t.Errorf("got %s", status)
+	}
+
+	failure = errors.New("failed")
+	if status := string(admission.decide("validate", request).value); strings.Contains(status, "causes") {
+		t.Errorf("after an error: got %s", status)
+	}
+}

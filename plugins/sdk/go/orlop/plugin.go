@@ -38,6 +38,8 @@ type Info struct {
 	MemoryMiB int64
 	// Deadline is the CPU time of one call. It defaults to 10 s for a controller, and otherwise to 1 s.
 	Deadline time.Duration
+	// Policy is only for an admission plugin.
+	Policy Policy
 }
 
 // Describe sets the optional fields of the manifest.
@@ -105,6 +107,9 @@ func generateManifest() ([]byte, error) {
 		Metrics:         plugin.metrics,
 	}
 	plugin.handlers.describe(&m)
+	if m.Admission == nil && plugin.info.Policy.isDeclared() {
+		invalid("Info.Policy is only for a plugin with Validate or Mutate handlers")
+	}
 
 	deadline := time.Second
 	memoryMiB := int64(128)

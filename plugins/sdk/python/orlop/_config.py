@@ -52,7 +52,7 @@ def codec(annotation: Any) -> Codec:
 
 def _dataclass_codec(cls: Any) -> Codec:
     hints = get_type_hints(cls)
-    fields = {_camel_case(field.name): field for field in dataclasses.fields(cls) if field.init}
+    fields = {camel_case(field.name): field for field in dataclasses.fields(cls) if field.init}
     codecs = {key: codec(hints[field.name]) for key, field in fields.items()}
     required = [key for key, field in fields.items() if field.default is field.default_factory is dataclasses.MISSING]
 
@@ -69,5 +69,5 @@ def _dataclass_codec(cls: Any) -> Codec:
     return Codec(schema | compact({"required": required}), load)
 
 
-def _camel_case(name: str) -> str:
+def camel_case(name: str) -> str:
     return re.sub(r"_(.?)", lambda match: match[1].upper(), name)

@@ -26,7 +26,8 @@ class Exports:
         observe: Callable[[str, list[str], float], None],
         failure: Callable[[str], Exception],
     ) -> None:
-        self._log = log
+        _output.capture(log)
+        _randomness.install()
         self._observe = observe
         self._failure = failure
 
@@ -40,8 +41,6 @@ class Exports:
 
     def load(self, main: str, run: Callable[[], None]) -> None:
         """Finds the plugin of a program. `run` executes its main file."""
-        _output.capture(self._log)
-        _randomness.install()
         random.seed(os.urandom(32))
 
         created: list[Plugin[Any]] = []
@@ -68,12 +67,17 @@ class Exports:
         values = json.loads(config)
         resolve_kinds(values.pop("$kinds", []))
         self._plugin._configure(values)
+        if isinstance(self._plugin._kind, Admission):
+            self._plugin._kind.watch_state(self._plugin)
 
     def reconcile(self, item: Any, steps: Any) -> Json:
         return self._plugin._as(Controller).run(item, steps)
 
     def admit(self, phase: str, requests: list[Any]) -> list[tuple[str, bytes | str, list[str]]]:
         return [self._plugin._as(Admission).verdict(phase, request) for request in requests]
+
+    def request_reads(self) -> tuple[str, object]:
+        return self._plugin._as(Admission).latest_reads()
 
     @property
     def _scheduler(self) -> Scheduler:

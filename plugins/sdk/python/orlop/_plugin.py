@@ -15,6 +15,7 @@ from ._https import Endpoint
 from ._metrics import Counter, Gauge
 from ._objects import Json, Resource, Selector, compact, format_selector
 from ._scheduler import Filter, Inputs, Scheduler, Score, When
+from ._settings import PolicySettings, add_default, declare
 
 Config = TypeVar("Config")
 _Handler = TypeVar("_Handler", bound=Callable[..., object])
@@ -26,6 +27,7 @@ class Plugin(Generic[Config]):
     """A controller, an admission plugin or a scheduler plugin, depending on its handlers.
 
     A program creates exactly one. `config` is a dataclass, and `deadline` is the CPU time of one call in seconds.
+    The further settings are for admission plugins.
     """
 
     _created: ClassVar[list["Plugin[Any]"] | None] = None
@@ -41,6 +43,7 @@ class Plugin(Generic[Config]):
         description: str = "",
         memory_mib: int = 0,
         deadline: float = 0,
+        **settings: Unpack[PolicySettings],
     ) -> None: ...
 
     @overload
@@ -53,6 +56,7 @@ class Plugin(Generic[Config]):
         description: str = "",
         memory_mib: int = 0,
         deadline: float = 0,
+        **settings: Unpack[PolicySettings],
     ) -> None: ...
 
     def __init__(
@@ -64,8 +68,13 @@ class Plugin(Generic[Config]):
         description: str = "",
         memory_mib: int = 0,
         deadline: float = 0,
+        **settings: Unpack[PolicySettings],
     ) -> None:
         self._codec = codec(config) if config else None
+        self._policy = declare(settings)
+        if setting := settings.get("exempt_namespaces_from"):
+            add_default(self._codec.schema if self._codec else {}, config, setting)
+
         self._about = {"name": name, "version": version, "description": description}
         self._memory_mib = memory_mib
         self._deadline = deadline
@@ -275,7 +284,13 @@ class Plugin(Generic[Config]):
             "permissions": self._access.permissions(),
             "metrics": self._metrics,
         }
-        return compact(general) | self._kind.manifest()
+        manifest = compact(general) | self._kind.manifest()
+
+        if self._policy:
+            if not isinstance(self._kind, Admission):
+                raise TypeError(f"only a plugin with admission handlers has a mode and a scope{self._place}")
+            manifest["admission"]["policy"] = self._policy
+        return manifest
 
 
 def _check_resources(resources: Sequence[object]) -> None:

@@ -100,10 +100,11 @@ _METHODS: dict[str, Callable[..., Any]] = {
     "keys": keys,
     "items": items,
 }
-for _name in (
+WHOLE_READERS = (
     *("__iter__", "__reversed__", "__len__", "__eq__", "__ne__", "__repr__", "__or__", "__ror__", "__delitem__"),
     *("keys", "values", "items", "copy", "pop", "popitem"),
-):
+)
+for _name in WHOLE_READERS:
     setattr(Traced, _name, _reading_everything(_METHODS.get(_name) or getattr(dict, _name)))
 
 Reads().enter()

@@ -26,9 +26,6 @@ class Round:
         self.is_interrupted = False
 
     def run(self, handler: Callable[[], None]) -> None:
-        # The host derives these bytes from the decision's seed.
-        random.seed(os.urandom(32))
-
         Round.current = self
         try:
             handler()
@@ -59,6 +56,11 @@ class Round:
         else:
             self.query = query
         raise Unwind
+
+
+def seed_random() -> None:
+    """The host derives these bytes from the decision's seed, so all rounds get the same numbers."""
+    random.seed(os.urandom(32))
 
 
 def ask(kind: str, query: Json, *texts: object) -> Any:

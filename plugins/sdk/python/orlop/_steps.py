@@ -7,7 +7,7 @@ from typing import Any
 
 from ._errors import APIError, QueryError
 from ._objects import Json, Object, Resource, encode_base64
-from ._rounds import Round, Unwind
+from ._rounds import Round, Unwind, seed_random
 from ._values import to_json
 
 
@@ -15,6 +15,7 @@ class Run(Round):
     def __init__(self, steps: Any) -> None:
         """`steps` is the module that is generated from `orlop:handler/steps`."""
         super().__init__([])
+        seed_random()
         self._steps = steps
 
     def ask(self, query: Json) -> Any:

@@ -2,8 +2,10 @@
 
 mod diff;
 mod merge;
+mod policy;
 mod serve;
 
+pub use policy::{ExistingViolations, FailurePolicy, Mode, Policy, Workloads};
 pub use serve::AdmissionContext;
 
 use crate::access::Access;
@@ -20,6 +22,8 @@ type Handler<C> = Box<dyn Fn(&mut Object, &mut AdmissionContext<C>) -> Result>;
 
 /// An admission plugin whose configuration has the type `C`. Its handlers run in the order of their declaration.
 pub struct Admission<C = ()> {
+    /// The scope and the mode, which the host applies.
+    pub policy: Policy,
     plugin: Plugin,
     rules: Vec<Rule<C>>,
 }
@@ -58,7 +62,10 @@ impl<C: 'static> Admission<C> {
             let before = serde_json::to_value(&typed)?;
             handler(&mut typed, ctx)?;
 
-            *object = merge::merge(object, &before, &serde_json::to_value(&typed)?, "")?.into();
+            let after = serde_json::to_value(&typed)?;
+            if after != before {
+                *object = merge::merge(object, &before, &after, "")?.into();
+            }
             Ok(())
         });
         self.plugin.access.mention("mutate", resources);
@@ -76,7 +83,7 @@ impl<C: DeserializeOwned + 'static> Kind for Admission<C> {
     type Instance = ServeAdmission;
 
     fn empty() -> Self {
-        Self { plugin: Plugin::default(), rules: Vec::new() }
+        Self { policy: Policy::default(), plugin: Plugin::default(), rules: Vec::new() }
     }
 
     fn manifest(&self) -> Result<Value> {
@@ -111,6 +118,7 @@ impl<C: DeserializeOwned + 'static> Kind for Admission<C> {
             "phases": BTreeSet::from_iter(self.rules.iter().map(|rule| rule.phase)),
             "rules": Vec::from_iter(operations.iter().map(rule)),
             "oldObject": operations.values().flatten().any(|name| name == "UPDATE" || name == "DELETE"),
+            "policy": self.policy.describe(),
         });
 
         let mut manifest = self.describe::<C>("admission", "orlop:admission/admission@2.0.0", section)?;

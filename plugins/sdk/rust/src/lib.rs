@@ -37,7 +37,9 @@ mod scheduler;
 pub mod steps;
 mod values;
 
-pub use admission::{Admission, AdmissionContext, AdmissionRule};
+pub use admission::{
+    Admission, AdmissionContext, AdmissionRule, ExistingViolations, FailurePolicy, Mode, Policy, Workloads,
+};
 pub use controller::{Children, Context, Controller, Declaration, Propagation, Reconciler};
 pub use error::{Error, Rejection, Result};
 pub use https::{Endpoint, Request, Response};

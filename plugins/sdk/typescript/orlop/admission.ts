@@ -5,6 +5,7 @@ import type { AnyResource, ApiObject } from "./objects";
 import { diff } from "./patch";
 import { settle } from "./promises";
 import { Reader } from "./queries";
+import type { RequestReads } from "./reuse";
 import { run } from "./rounds";
 import { compact, fromJson, type Json, snapshot, toJson } from "./values";
 
@@ -52,13 +53,13 @@ export class AdmissionContext<T = Json> extends Reader {
   readonly subresource: string;
   readonly dryRun: boolean;
   readonly user: User;
-  private parsedOld?: ApiObject<T>;
 
   constructor(
     access: Access,
-    private readonly request: Request,
+    request: Request,
     private readonly draft: Draft,
     attributes: Json,
+    private readonly decodeOld: () => ApiObject<T> | undefined,
   ) {
     super(access, request.namespace, attributes.now ?? 0);
     this.operation = OPERATIONS[request.operation - 1];
@@ -70,8 +71,7 @@ export class AdmissionContext<T = Json> extends Reader {
 
   /** The stored object, in an update or a deletion. */
   get old(): ApiObject<T> | undefined {
-    if (this.request.oldObject.length) this.parsedOld ??= fromJson(this.request.oldObject);
-    return this.parsedOld;
+    return this.decodeOld();
   }
 
   /** Rejects the request. The handler continues, and the client receives all messages. */
@@ -100,7 +100,7 @@ export class Admission {
 
   constructor(private readonly access: Access) {}
 
-  manifest(): Json {
+  manifest(policy: Json): Json {
     const merged = new Rules("operations");
     for (const { resources, operations } of this.rules) {
       for (const resource of resources) merged.add(resource, operations);
@@ -110,6 +110,7 @@ export class Admission {
       phases: [...new Set(this.rules.map((rule) => rule.phase))],
       rules: merged.list().map((rule) => ({ ...rule, apiVersions: this.versions(rule), scope: "*" })),
       oldObject: this.rules.some(({ operations }) => operations.includes("UPDATE") || operations.includes("DELETE")),
+      ...compact({ policy }),
     };
     this.access.checkReads({ allowsWithin: false });
     return { kind: "admission", world: "orlop:admission/admission@2.0.0", queries: this.access.queries(), admission };
@@ -123,31 +124,51 @@ export class Admission {
     return [...new Set(named.map(({ apiVersion }) => apiVersion.slice(apiVersion.indexOf("/") + 1)))].sort();
   }
 
-  verdict(phase: Phase, request: Request): Json {
+  verdict(phase: Phase, request: Request, reads?: RequestReads): Json {
     const rules = this.rules.filter((rule) => rule.phase === phase && matches(rule, request));
     if (rules.length === 0) return verdict("allow", EMPTY);
 
     const attributes = fromJson(request.attributes);
     const draft: Draft = { denials: [], warnings: [], patch: [] };
-    const ctx = new AdmissionContext(this.access, request, draft, attributes);
+    const old = oldDecoder(request, reads);
+    const context = new AdmissionContext(this.access, request, draft, attributes, old);
+    const ctx: AdmissionContext = reads ? new Proxy(context, reads) : context;
+
     const { query, error } = run(attributes.answers, () => {
-      const obj = request.object.length ? fromJson(request.object) : (ctx.old ?? {});
+      const tracer = reads?.tracer("object");
+      const original = request.object.length ? fromJson(request.object) : undefined;
+      const obj = original ? (tracer?.trace(original) ?? original) : (old() ?? {});
       for (const { handler } of rules) {
         // `return false` must not allow a request silently.
         if (settle(() => handler(obj, ctx)) !== undefined) {
           throw new TypeError(`a ${phase} handler must return nothing: call ctx.deny(), or change the object in place`);
         }
       }
-      if (phase === "mutate" && request.object.length) draft.patch = diff(fromJson(request.object), snapshot(obj));
+
+      const mayHaveChanged = phase === "mutate" && original && (tracer?.isWritten() ?? true);
+      if (mayHaveChanged) draft.patch = diff(fromJson(request.object), snapshot(original));
     });
 
     const { denials, warnings, patch } = draft;
     if (query) return verdict("ask", toJson([query]));
     // A denial takes precedence over a later error, which the failure policy might ignore.
-    if (denials.length) return verdict("deny", toJson(forbidden(request, denials.join("; "))), warnings);
+    if (denials.length) {
+      reads?.read("name");
+      return verdict("deny", toJson(forbidden(request, denials, { isComplete: !error })), warnings);
+    }
     if (error) return verdict("fail", error);
     return verdict("allow", patch.length ? toJson(patch) : EMPTY, warnings);
   }
+}
+
+/** Returns a function that decodes the stored object when it is first needed. */
+function oldDecoder({ oldObject }: Request, reads?: RequestReads): () => any {
+  let old: unknown;
+  return () => {
+    const tracer = reads?.tracer("oldObject");
+    if (oldObject.length) old ??= tracer ? tracer.trace(fromJson(oldObject)) : fromJson(oldObject);
+    return old;
+  };
 }
 
 function matches(rule: Rule, request: Request): boolean {
@@ -163,7 +184,9 @@ function verdict(tag: "allow" | "deny" | "ask" | "fail", val: Uint8Array | strin
   return { outcome: { tag, val }, messages: warnings.map((warning) => ({ tag: "warning", val: warning })) };
 }
 
-function forbidden({ group, resource, name }: Request, message: string): Json {
+/** The host compares the causes with those of the stored object, so an incomplete list is left out. */
+function forbidden({ group, resource, name }: Request, denials: string[], { isComplete }: Json): Json {
+  const causes = isComplete && denials.map((denial) => ({ reason: "Violation", message: String(denial ?? "") }));
   const subject = resource + (group && `.${group}`) + (name && ` "${name}"`);
   return {
     apiVersion: "v1",
@@ -172,7 +195,7 @@ function forbidden({ group, resource, name }: Request, message: string): Json {
     status: "Failure",
     code: 403,
     reason: "Forbidden",
-    message: `${subject} is forbidden: ${message}`,
-    details: compact({ name, group, kind: resource }),
+    message: `${subject} is forbidden: ${denials.join("; ")}`,
+    details: compact({ name, group, kind: resource, causes }),
   };
 }

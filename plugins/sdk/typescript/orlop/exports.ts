@@ -1,6 +1,6 @@
 // The functions that the interpreter calls.
 
-import { Admission, type Request } from "./admission";
+import { Admission, type Phase, type Request } from "./admission";
 import { Controller } from "./controller";
 import { report } from "./errors";
 import { Evaluation, guardRandomness } from "./evaluation";
@@ -9,34 +9,51 @@ import { resolveKinds } from "./objects";
 import { emit, type Host, installConsole } from "./output";
 import type { Plugin } from "./plugin";
 import { installPromises, settle } from "./promises";
+import { Reuse, type State } from "./reuse";
 import { Scheduler } from "./scheduler";
 import { type HostSteps, Steps } from "./steps";
 import { fromJson, type Json, mapValues, stringify } from "./values";
 import type { Change } from "./watches";
 
-/** `evaluate` runs a program, and returns its plugin. */
-export function start(evaluate: (program: Uint8Array) => Plugin, host: Host & { steps: HostSteps }) {
+interface Program {
+  plugin: Plugin;
+  findState(): State;
+}
+
+/** `evaluate` runs a program. */
+export function start(evaluate: (program: Uint8Array) => Program, host: Host & { steps: HostSteps }) {
   installConsole(host);
   installPromises();
   guardRandomness();
 
   let plugin: Plugin;
+  /** Only an admission plugin has it. */
+  let reuse: Reuse | undefined;
   const scheduler = () => plugin.as(Scheduler);
+  const admit = (phase: Phase) => (requests: Request[]) => {
+    const admission = plugin.as(Admission);
+    return reuse!.trace((reads) => requests.map((request) => admission.verdict(phase, request, reads)));
+  };
+
   const functions: Record<string, (...values: any[]) => unknown> = {
-    load(program: Uint8Array) {
-      plugin = settle(() => evaluate(program));
+    load(source: Uint8Array) {
+      const program = settle(() => evaluate(source));
+      plugin = program.plugin;
+      reuse = plugin.admission && new Reuse(program.findState());
     },
     describe: () => stringify(plugin.manifest()),
     init(config: Uint8Array) {
       const { $kinds = [], ...values } = fromJson(config);
       resolveKinds($kinds);
       plugin.configure(values);
+      reuse?.state.record(() => plugin.heldValues());
     },
 
     reconcile: (input: Json) => plugin.as(Controller).run(input, new Steps(host.steps)),
 
-    mutate: (requests: Request[]) => requests.map((request) => plugin.as(Admission).verdict("mutate", request)),
-    validate: (requests: Request[]) => requests.map((request) => plugin.as(Admission).verdict("validate", request)),
+    mutate: admit("mutate"),
+    validate: admit("validate"),
+    requestReads: () => reuse?.latest() ?? { tag: "stateful", val: "the plugin has no admission handlers" },
 
     sync(delta: Delta) {
       scheduler().nodes.sync(delta);

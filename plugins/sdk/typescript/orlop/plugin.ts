@@ -15,12 +15,13 @@ import { currentPlace } from "./errors";
 import { Endpoint } from "./https";
 import { type AnyResource, formatSelector, Resource, type Selector } from "./objects";
 import { observe } from "./output";
+import { describePolicy, POLICY_OPTIONS, type PolicyOptions } from "./policy";
 import type { Filter, Score } from "./rules";
 import { type RuleOptions, Scheduler, type ScoreOptions } from "./scheduler";
 import { type Fields, type Schema, schema } from "./schema";
 import { checkOptions, compact, type Json } from "./values";
 
-interface PluginOptions<Config> {
+interface PluginOptions<Config> extends PolicyOptions {
   config?: Fields<Config>;
   name?: string;
   version?: string;
@@ -46,6 +47,7 @@ export class Plugin<Config = unknown> {
   private readonly access = new Access();
   private readonly metrics: Json[] = [];
   private readonly schema?: Schema<Config>;
+  private readonly policy: Json;
   private kind?: Kind;
   private loaded?: Config;
 
@@ -53,7 +55,8 @@ export class Plugin<Config = unknown> {
     if (Plugin.exists) throw new Error("a program creates only one Plugin; move this one to a file of its own");
     Plugin.exists = true;
 
-    checkOptions(options, "config", "name", "version", "description", "memoryMiB", "deadline");
+    checkOptions(options, "config", "name", "version", "description", "memoryMiB", "deadline", ...POLICY_OPTIONS);
+    this.policy = describePolicy(options);
     this.schema = options.config && schema.object(options.config);
   }
 
@@ -153,6 +156,18 @@ export class Plugin<Config = unknown> {
   }
 
   /** @internal */
+  get admission(): Admission | undefined {
+    return this.kind instanceof Admission ? this.kind : undefined;
+  }
+
+  /** @internal Returns the author's values that no variable needs to refer to. */
+  heldValues(): Record<string, unknown> {
+    const values: Record<string, unknown> = { "plugin.config": this.loaded };
+    this.admission?.rules.forEach(({ handler }, index) => (values[`handler ${index + 1}`] = handler));
+    return values;
+  }
+
+  /** @internal */
   configure(config: Json): void {
     this.loaded = this.schema?.load(config);
   }
@@ -161,6 +176,11 @@ export class Plugin<Config = unknown> {
   manifest(): Json {
     if (!this.kind) throw new Error("the plugin has no handlers");
     this.access.check();
+
+    const [setting] = Object.keys(this.policy);
+    if (setting && !this.admission) {
+      throw new Error(`\`${setting}\` is only for a plugin with \`validate\` or \`mutate\` handlers`);
+    }
 
     const isController = this.kind instanceof Controller;
     const { name, version, description, memoryMiB = isController ? 256 : 128 } = this.options;
@@ -176,7 +196,7 @@ export class Plugin<Config = unknown> {
       permissions: this.access.listPermissions(),
       metrics: this.metrics,
     });
-    return { ...general, ...this.kind.manifest() };
+    return { ...general, ...(this.kind instanceof Admission ? this.kind.manifest(this.policy) : this.kind.manifest()) };
   }
 
   private declare<Options extends Uses, Handler>(rest: Declaration<Options, Handler>, ...known: string[]) {

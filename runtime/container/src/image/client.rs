@@ -28,6 +28,7 @@ use serde_json::Value;
 use super::reference::is_digest;
 use super::registries::Endpoint;
 use super::store::digest_of;
+use crate::cri::AuthConfig;
 use auth::{Authorization, Challenge, Credentials};
 use transport::HostNetwork;
 
@@ -168,6 +169,18 @@ impl Client {
             aliases: Mutex::default(),
             authorizations: Mutex::default(),
         }
+    }
+
+    /// Makes a [guarded](Self::guarded) client use these credentials instead of its transport's.
+    ///
+    /// # Errors
+    /// `InvalidToken` if their token cannot be sent in a header.
+    pub fn with_credentials(self, auth: AuthConfig) -> Result<Self> {
+        let credentials = Credentials::new(auth);
+        if let Some(token) = credentials.registry_token()? {
+            self.authorizations.lock().insert(self.base.origin().ascii_serialization(), token);
+        }
+        Ok(Self { credentials, ..self })
     }
 
     /// A request for `path` below `/v2/`.

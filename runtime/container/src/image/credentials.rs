@@ -7,6 +7,9 @@ use base64::Engine;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
+const CONFIG_KEY: &str = ".dockerconfigjson";
+const LEGACY_KEY: &str = ".dockercfg";
+
 /// The entries of one file.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -29,7 +32,32 @@ struct Entry {
     registrytoken: String,
 }
 
+/// An image pull secret cannot be parsed. The cause is not reported, because it might quote a password.
+#[derive(Debug, thiserror::Error)]
+#[error("its key `{key}` is not a valid Docker configuration")]
+pub struct MalformedKeyring {
+    key: &'static str,
+}
+
 impl Keyring {
+    /// Parses an image pull secret, whose values `data` returns by key. Returns `None` for another kind of Secret.
+    ///
+    /// # Errors
+    /// If its Docker configuration is malformed.
+    pub fn of_secret<'a>(data: impl Fn(&str) -> Option<&'a [u8]>) -> Result<Option<Self>, MalformedKeyring> {
+        let (key, keyring) = match (data(CONFIG_KEY), data(LEGACY_KEY)) {
+            (Some(json), _) => (CONFIG_KEY, Self::parse(json)),
+            (None, Some(json)) => (LEGACY_KEY, Self::parse_legacy(json)),
+            (None, None) => return Ok(None),
+        };
+        keyring.map(Some).ok_or(MalformedKeyring { key })
+    }
+
+    /// Whether there is an entry for the image's registry, even if it is only for other repositories.
+    pub fn has_registry_of(&self, image: &ImageName) -> bool {
+        self.auths.keys().any(|key| covers((scope(key).0, ""), image))
+    }
+
     /// Parses a `config.json`. The error is not reported because it might quote a password.
     pub fn parse(json: &[u8]) -> Option<Self> {
         serde_json::from_slice(json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json)).ok()

@@ -1,5 +1,6 @@
 //! The manifest section of an admission plugin: which requests it receives, and with which context.
 
+use super::policy::DeclaredPolicy;
 use super::{ManifestError, check_len, check_text, check_texts, field};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -36,6 +37,9 @@ pub struct AdmissionManifest {
     /// Keeps a built-in plugin from being loaded in every cluster. Any other plugin needs its object anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opt_in: Option<OptIn>,
+    /// The scope and the mode that the source declares.
+    #[serde(default, skip_serializing_if = "DeclaredPolicy::is_empty")]
+    pub policy: DeclaredPolicy,
 }
 
 /// How a cluster opts in to a built-in plugin.

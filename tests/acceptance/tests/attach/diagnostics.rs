@@ -40,7 +40,7 @@ fn diagnostics_are_delegated_separately_and_survive_a_failover() -> Result<()> {
     ensure!(!output.contains("n1"), "{output}");
 
     check_streams(&c, &tenant)?;
-    for command in [&["dashboard"][..], &["doctor"], &["queue", "list"], &["token", "create"]] {
+    for command in [&["dashboard"][..], &["doctor", "--probe"], &["queue", "list"], &["token", "create"]] {
         let output = c.try_orlop(command)?;
         ensure!(!output.success && output.stderr.contains("needs an Orlop cluster"), "{}", output.stderr);
     }

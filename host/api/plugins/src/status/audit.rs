@@ -45,4 +45,6 @@ pub struct AuditSummary {
     pub warn: u64,
     /// The plugin fails on them.
     pub error: u64,
+    /// They would not pass, but a PolicyException covers them.
+    pub skip: u64,
 }

@@ -1,10 +1,19 @@
 //! `orlop.dev/v1` Plugins: the WebAssembly modules that extend the cluster.
 
+use super::policyexceptions::{check_list, check_namespace_pattern};
 use crate::json::{items, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, Guard, NAME_COLUMN, Strategy, age_cell};
 use crate::{keep_all_but_status, name_cell};
+use orlop_apimachinery::field::{Path, not_supported};
 use orlop_apimachinery::status::Cause;
 use serde_json::{Value, json};
+
+/// The settings of a policy that have a fixed set of values.
+const CHOICES: [(&str, &[&str]); 3] = [
+    ("existingViolations", &["Allow", "Deny"]),
+    ("mode", &["Deny", "Warn"]),
+    ("workloads", &["Deny", "Ignore", "Warn"]),
+];
 
 /// The strategy of plugins.
 #[derive(Debug)]
@@ -32,8 +41,16 @@ impl Strategy for Plugins {
         keep_all_but_status(new, old);
     }
 
-    fn validate(&self, _cx: &Context<'_>, _object: &Value) -> Vec<Cause> {
-        Vec::new()
+    /// The plugin manager checks the rest of the spec, and reports its errors in the status.
+    fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
+        let spec = &object["spec"];
+        let mut errors = check_list(spec, "exemptNamespaces", check_namespace_pattern);
+        for (field, supported) in CHOICES {
+            if let Some(value) = spec[field].as_str().filter(|value| !supported.contains(value)) {
+                errors.push(not_supported(&Path::new("spec").child(field), value, supported));
+            }
+        }
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

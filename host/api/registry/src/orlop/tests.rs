@@ -1,4 +1,4 @@
-//! The batch queue's types, against the Rust types that write and read them.
+//! The batch queue's types, against the Rust types that write and read them, and the validation of policies.
 
 use crate::{Context, find, schemas};
 use jiff::Timestamp;
@@ -165,4 +165,38 @@ fn invalid_reservations_and_records_are_rejected() {
     let usage = |day| admit("queueusages", json!({"usage": {"days": [day]}})).1;
     assert_eq!(usage(json!({"date": "today"})), ["usage"]);
     assert_eq!(usage(json!({"date": "2026-01-31", "hours": {"cpu": -1}})), ["usage.days[0].hours[cpu]"]);
+}
+
+#[test]
+fn an_exception_needs_policies_a_scope_a_reason_and_an_expiry() {
+    let errors = |spec| admit("policyexceptions", json!({"spec": spec})).1;
+    assert_eq!(errors(json!({})), ["spec.policies", "spec.namespaces", "spec.reason", "spec.expires"]);
+
+    let mut spec = json!({"policies": ["no-latest"], "namespaces": ["*", "team-*"], "reason": "migration",
+        "objects": [{"kind": "Deployment", "name": "web-*"}], "expires": "2026-02-03T10:00:00Z"});
+    let (stored, valid) = admit("policyexceptions", json!({"spec": spec}));
+    assert_eq!(valid, [""; 0]);
+
+    let strategy = &find("orlop.dev", "v1", "policyexceptions").unwrap().strategy;
+    let cells = with_context(|cx| strategy.cells(cx, &stored));
+    assert_eq!(cells[1..6], ["no-latest", "*,team-*", "Deployment/web-*", "in 3d", "migration"]);
+
+    spec["policies"] = json!(["*"]);
+    spec["namespaces"] = json!(["Shop"]);
+    spec["objects"] = json!([{"kind": "pods", "name": "shop/web"}]);
+    assert_eq!(
+        errors(spec),
+        ["spec.policies[0]", "spec.namespaces[0]", "spec.objects[0].kind", "spec.objects[0].name"]
+    );
+}
+
+#[test]
+fn the_settings_of_a_policy_are_validated() {
+    let errors = |spec| admit("plugins", json!({"spec": spec})).1;
+    let valid = json!({"mode": "Warn", "workloads": "Ignore", "existingViolations": "Allow", "exemptNamespaces": ["kube-*"]});
+    assert_eq!(errors(valid), [""; 0]);
+    assert_eq!(
+        errors(json!({"mode": "warn", "exemptNamespaces": [""]})),
+        ["spec.exemptNamespaces[0]", "spec.mode"]
+    );
 }

@@ -1,9 +1,10 @@
-//! Prevents privilege escalation through writes to roles, bindings, and plugins with grants.
+//! Prevents privilege escalation through writes to roles, bindings, plugins with grants, and exceptions from policies.
 //!
 //! Source: `pkg/registry/rbac/*/policybased`, `pkg/registry/rbac/escalation_check.go`. Users who may `escalate` or
 //! `bind` a role pass the check, and so does `system:masters`.
 
 use super::plugin_grants::{Author, PluginWrite, namespaces};
+use super::policy_exceptions::ExceptionWrite;
 use async_trait::async_trait;
 use orlop_admission::context::RequestCx;
 use orlop_admission::offload::offload_in_place;
@@ -99,6 +100,11 @@ impl Guards {
             let name = orlop_admission::metadata::text(new, "name");
             let author = RbacAuthor { guards: self, cx, target, name };
             return PluginWrite { author: &author, gvr: &target.row.gvr, name, new, old }.check().await;
+        }
+        if guard == Guard::Exception {
+            let name = orlop_admission::metadata::text(new, "name");
+            let author = RbacAuthor { guards: self, cx, target, name };
+            return ExceptionWrite { author: &author, gvr: &target.row.gvr, name, new, old }.check().await;
         }
         // A label can aggregate a role into another. Garbage collection changes only owner references and finalizers.
         let guarded: &[&str] = match guard {
@@ -223,6 +229,12 @@ impl Author for RbacAuthor<'_> {
         let row = find("orlop.dev", "v1", "pluginrevisions").ok_or_else(absent)?;
         let found = self.guards.cache.read_from_store(row, "", name).await?.ok_or_else(absent)?;
         Ok(found.object().to_value())
+    }
+
+    async fn plugin(&self, name: &str) -> Result<Option<Value>, Status> {
+        let row = find("orlop.dev", "v1", "plugins").ok_or_else(status::no_such_path)?;
+        let found = self.guards.cache.read_from_store(row, "", name).await?;
+        Ok(found.map(|found| found.object().to_value()))
     }
 }
 

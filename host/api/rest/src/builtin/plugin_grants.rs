@@ -34,6 +34,9 @@ pub trait Author: Sync {
 
     /// Returns the current state of the named `PluginRevision`, or 404.
     async fn revision(&self, name: &str) -> Result<Value, Status>;
+
+    /// Returns the current state of the named `Plugin`.
+    async fn plugin(&self, name: &str) -> Result<Option<Value>, Status>;
 }
 
 /// The creation or update of a `Plugin` or `PluginRevision`.
@@ -75,7 +78,7 @@ impl PluginWrite<'_> {
     }
 
     /// Checks the object's grants, and those of the revisions that the write puts into effect.
-    async fn check_grants(&self) -> Result<(), Status> {
+    pub(super) async fn check_grants(&self) -> Result<(), Status> {
         let confined = namespaces(self.new)?;
         self.must_hold_in(grants(self.new)?, confined.clone()).await?;
 

@@ -7,6 +7,7 @@ use orlop_apimachinery::Object;
 use orlop_plugin_admin::audit::{self, Options, Reported};
 use orlop_plugin_admin::audit_settings::AuditChange;
 use orlop_plugin_admin::lookup::resolve_name;
+use orlop_plugin_set::exceptions::PluginExceptions;
 use orlop_plugin_set::object::PluginSpec;
 use serde_json::json;
 use std::io::Write;
@@ -39,7 +40,7 @@ impl From<AuditFlags> for AuditChange {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct AuditArgs {
-    /// Module file, oci://REFERENCE, or the name of a Plugin object, whose configuration and selectors then apply
+    /// Module file, oci://REFERENCE, or the name of a Plugin object, whose configuration, selectors and exceptions then apply
     plugin: String,
     /// Check only the objects in this namespace
     #[arg(long, short)]
@@ -55,8 +56,8 @@ pub(crate) struct AuditArgs {
 
 /// The result is negative if the plugin denies an object or fails.
 pub(super) async fn audit(args: AuditArgs) -> Result<Verdict> {
-    let (wasm, spec) = load(&args).await?;
-    let options = Options { plugin: args.plugin, namespace: args.namespace, config: args.config };
+    let Loaded { wasm, spec, exceptions } = load(&args).await?;
+    let options = Options { plugin: args.plugin, namespace: args.namespace, config: args.config, exceptions };
     let kubeconfigs = args.connection.kubeconfigs();
 
     let mut findings = Vec::new();
@@ -73,29 +74,40 @@ pub(super) async fn audit(args: AuditArgs) -> Result<Verdict> {
     let counts =
         audit::audit(&author::workbench()?, &wasm, spec, options, kubeconfigs.https_client(), report).await?;
 
-    let [refused, changed, warned, failed] =
-        ["refused", "changed", "warned", "failed"].map(|o| counts.get(o).copied().unwrap_or(0));
+    let [refused, changed, warned, failed, skipped] =
+        ["refused", "changed", "warned", "failed", "skipped"].map(|o| counts.get(o).copied().unwrap_or(0));
     args.output.print(&json!({"counts": counts, "findings": findings}), || {
         let total: usize = counts.values().sum();
-        println!("{total} objects: {refused} refused, {changed} changed, {warned} warned, {failed} failed");
+        let skipped = if skipped > 0 { format!(", {skipped} skipped") } else { String::new() };
+        println!(
+            "{total} objects: {refused} refused, {changed} changed, {warned} warned, {failed} failed{skipped}"
+        );
         Ok(())
     })?;
     Ok(if refused + failed == 0 { Verdict::Success } else { Verdict::Failure })
 }
 
-/// Loads the module, and the Plugin's spec if the argument names a Plugin object.
-async fn load(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
+#[derive(Default)]
+struct Loaded {
+    wasm: Vec<u8>,
+    spec: PluginSpec,
+    exceptions: PluginExceptions,
+}
+
+/// Loads the module, and the Plugin's spec and exceptions if the argument names a Plugin object.
+async fn load(args: &AuditArgs) -> Result<Loaded> {
     let file = Path::new(&args.plugin);
     if file.is_file() || args.plugin.contains('/') || args.plugin.contains(".wasm") {
-        return Ok((module::load_or_pull(file).await?.0, PluginSpec::default()));
+        return Ok(Loaded { wasm: module::load_or_pull(file).await?.0, ..Loaded::default() });
     }
 
     let mut name = args.plugin.clone();
     resolve_name(&open(&args.connection).await?, &mut name).await?;
-    let (Some(wasm), spec) = audit::load(&connect(&args.connection).await?, &name).await? else {
+    let session = connect(&args.connection).await?;
+    let (Some(wasm), spec) = audit::load(&session, &name).await? else {
         bail!("only the masters have the module of {}; pass a copy of its file instead", args.plugin);
     };
-    Ok((wasm, spec))
+    Ok(Loaded { wasm, spec, exceptions: audit::exceptions(&session, &name).await? })
 }
 
 fn print(resource: &str, object: &Object, outcome: &str, reason: &str) -> Result<()> {

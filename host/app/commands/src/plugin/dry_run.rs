@@ -4,6 +4,7 @@ use super::{Output, Verdict};
 use crate::output::Format;
 use crate::terminal;
 use anyhow::Result;
+use orlop_plugin_admin::directory::PolicyObjects;
 use orlop_plugin_admin::dry_run::Objects;
 use orlop_plugin_set::object::Program;
 use serde_json::Value;
@@ -16,6 +17,20 @@ pub(super) fn print(Objects { chunks, plugin }: Objects, output: Output) -> Resu
             let mut documents: Vec<String> = chunks.iter().map(orlop_yaml::to_string).collect();
             documents.push(to_yaml(plugin)?);
             terminal::print(&documents.join("---\n"))?;
+        }
+    }
+    Ok(Verdict::Success)
+}
+
+/// Prints the objects of a directory of policies.
+pub(super) fn print_all(objects: PolicyObjects, output: Output) -> Result<Verdict> {
+    let PolicyObjects { exceptions, chunks, plugins } = objects;
+    let objects = exceptions.into_iter().chain(chunks).chain(plugins).map(|object| object.value);
+
+    match output.format {
+        Format::Json => output.print_objects(&Vec::from_iter(objects))?,
+        Format::Text | Format::Yaml => {
+            terminal::print(&objects.map(to_yaml).collect::<Result<Vec<_>>>()?.join("---\n"))?;
         }
     }
     Ok(Verdict::Success)

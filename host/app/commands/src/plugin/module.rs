@@ -24,6 +24,14 @@ pub(crate) fn load(path: &Path) -> Result<(Vec<u8>, Inspection)> {
     module::checked(path, of_project(&project(path)?, &super::author::workbench()?)?)
 }
 
+/// Like [`load`], for one of many paths. A workbench loads each interpreter only once.
+pub(super) fn load_with(path: &Path, workbench: &Workbench) -> Result<(Vec<u8>, Inspection)> {
+    if !is_project(path) {
+        return module::load(path);
+    }
+    module::checked(path, of_project(&project(path)?, workbench)?)
+}
+
 /// Like [`load`], on a thread that may block.
 pub(super) async fn load_local(path: &Path) -> Result<(Vec<u8>, Inspection)> {
     let path = path.to_owned();

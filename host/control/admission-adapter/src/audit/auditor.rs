@@ -14,6 +14,7 @@ use orlop_client::{ApiClient, ApiError, ApiResource};
 use orlop_plugin::admission::{AdmissionWorld, Message, Outcome, Request, Verdict};
 use orlop_plugin::manifest::admission::{AdmissionManifest, ContextObject, Phase};
 use orlop_plugin::{Plugin, PluginError, Slot};
+use orlop_plugin_set::exceptions::{Exception, PluginExceptions};
 use orlop_plugin_set::results;
 use orlop_plugin_set::selection::Selection;
 use orlop_queries::{Origin, Outbound, Query, SideEffects};
@@ -53,6 +54,24 @@ pub struct Finding {
     pub changes: Vec<String>,
     /// The warnings that the client would get.
     pub warnings: Vec<String>,
+    /// The exception because of which none of this would happen. It is `None` for an object that passes.
+    pub exception: Option<Exception>,
+}
+
+impl Finding {
+    /// If the object is excepted, names the exception and its reason, and what the plugin would do without it.
+    #[must_use]
+    pub fn skip_message(&self) -> Option<String> {
+        let Exception { name, reason, expires, .. } = self.exception.as_ref()?;
+        let effect = match self {
+            Self { error: Some(message), .. } | Self { denial: Some(message), .. } => message.clone(),
+            Self { changes, .. } if !changes.is_empty() => {
+                format!("the plugin would change {}", changes.join(", "))
+            }
+            Self { warnings, .. } => warnings.join("; "),
+        };
+        Some(format!("excepted by {name} until {expires:.0} ({reason}): {effect}"))
+    }
 }
 
 /// The work that checks have caused.
@@ -88,6 +107,7 @@ pub struct Auditor {
     plugin: Arc<Plugin<AdmissionWorld>>,
     slot: Arc<Mutex<Slot<AdmissionWorld>>>,
     selection: Selection,
+    exceptions: PluginExceptions,
     resolver: Option<Arc<Resolver>>,
     tables: TableFactory,
     contexts: HashMap<Gvr, Table>,
@@ -118,7 +138,7 @@ impl Auditor {
     pub(super) fn from_link(link: &Link, tables: TableFactory) -> Self {
         Self::from_parts(
             Slot::new(link.plugin.clone()),
-            link.selection.clone(),
+            link.active.selection(),
             link.resolver.clone(),
             tables,
         )
@@ -134,6 +154,7 @@ impl Auditor {
             plugin: slot.plugin().clone(),
             slot: Arc::new(Mutex::new(slot)),
             selection,
+            exceptions: PluginExceptions::default(),
             resolver,
             tables,
             contexts: HashMap::new(),
@@ -150,6 +171,11 @@ impl Auditor {
 
     pub(super) fn with_muted_log(self, is_muted: bool) -> Self {
         Self { is_muted, ..self }
+    }
+
+    /// Sets the exceptions of later checks. Returns whether they differ from the previous ones.
+    pub fn set_exceptions(&mut self, exceptions: PluginExceptions) -> bool {
+        std::mem::replace(&mut self.exceptions, exceptions) != self.exceptions
     }
 
     /// Returns the stored resources whose creation or update the plugin checks, ordered by group and name.
@@ -210,7 +236,8 @@ impl Auditor {
         false
     }
 
-    /// Whether the plugin's rules, with their filters and versions, and its selectors match an operation on an object.
+    /// Whether the plugin's rules, with their filters and versions, and its selectors match an operation on an object that
+    /// is not excepted.
     async fn matches(&mut self, resource: &AuditedResource, object: &Arc<Object>) -> bool {
         // The labels of an old object are compared without parsing it.
         let request =
@@ -225,6 +252,8 @@ impl Auditor {
         };
 
         self.plugin.manifest().admission.as_ref().is_some_and(matches)
+            && self.selection.takes_request(request)
+            && self.exceptions.find(request).is_none()
             && self.selects_namespace(request).await.is_ok_and(|is_selected| is_selected)
     }
 
@@ -261,9 +290,18 @@ impl Auditor {
         was_called.then_some(Ok(()))
     }
 
+    /// An excepted object is checked too, so that a report shows which exceptions are still needed.
     async fn finding(&mut self, resource: &AuditedResource, object: &Object) -> Option<Finding> {
         let checked = self.try_check(resource, object).await;
-        checked.unwrap_or_else(|error| Some(Finding { error: Some(error.to_string()), ..Finding::default() }))
+        let mut finding = checked
+            .unwrap_or_else(|error| Some(Finding { error: Some(error.to_string()), ..Finding::default() }))?;
+
+        if !self.exceptions.is_empty() && finding != Finding::default() {
+            let old_object = Some(Arc::new(object.clone()));
+            let request = AdmissionRequest { old_object, ..without_objects(resource, object) };
+            finding.exception = self.exceptions.find(&request).cloned();
+        }
+        Some(finding)
     }
 
     async fn try_check(
@@ -321,9 +359,7 @@ impl Auditor {
     }
 
     async fn selects(&mut self, request: &AdmissionRequest) -> Result<bool, ReadError> {
-        if !self.selection.confinement.receives(&request.gvr, &request.namespace)
-            || !self.selection.takes_object(request.object.as_ref(), None)
-        {
+        if !self.selection.takes_request(request) {
             return Ok(false);
         }
         self.selects_namespace(request).await

@@ -4,13 +4,13 @@ use super::auditor::Purpose;
 use super::sample::{self, Input};
 use super::{AuditedResource, Auditor};
 use async_trait::async_trait;
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{Object, Reason};
 use orlop_client::ApiClient;
-use orlop_client::Confinement;
 use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::{PluginError, Runtime, Slot};
 use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::exceptions::Exceptions;
 use orlop_plugin_set::trial::{
     Attempt, Failures, Outcome, RecentRequests, Trial, TrialError, TrialRunner, Verdict, decide,
 };
@@ -35,6 +35,7 @@ impl TrialRunner for PolicyTrials {
 
         // Slow lists must not let a revision pass without any call.
         let began = Instant::now();
+        candidate.set_exceptions(self.exceptions().await?.for_plugin(&trial.candidate.object));
         let sample =
             sample::choose(&self.client, &trial.candidate, &mut candidate).await.map_err(incomplete)?;
         let known = match &active {
@@ -80,10 +81,17 @@ impl TrialRunner for PolicyTrials {
 }
 
 impl PolicyTrials {
+    /// A host that may not read the exceptions applies none.
+    async fn exceptions(&self) -> Result<Exceptions, TrialError> {
+        match Exceptions::list(&*self.client).await {
+            Err(error) if error.is(Reason::Forbidden) => Ok(Exceptions::default()),
+            listed => listed.map_err(incomplete),
+        }
+    }
+
     /// Returns `None` for a revision that decides no requests.
     fn auditor(&self, plugin: &ActivePlugin) -> Result<Option<Auditor>, TrialError> {
-        let mut selection = plugin.facts.spec.selection().map_err(incomplete)?;
-        selection.confinement = Confinement::new(plugin.namespaces());
+        let selection = plugin.selection();
         if selection.is_audit_only || plugin.manifest().admission.is_none() {
             return Ok(None);
         }

@@ -35,6 +35,7 @@ enum Level {
     Fail,
     Error,
     Warn,
+    Skip,
 }
 
 /// A result other than `pass`.
@@ -121,11 +122,6 @@ pub(super) fn abbreviated(message: &str) -> String {
 
 /// Returns the results for an object, which are empty if it passes.
 pub(super) fn violations(finding: Finding, gvk: &Gvk, object: &Object) -> Vec<Violation> {
-    let Finding { error, denial, changes, mut warnings } = finding;
-    if !changes.is_empty() {
-        warnings.push(format!("the plugin would change {}", changes.join(", ")));
-    }
-
     let resource = Resource {
         api_version: gvk.api_version(),
         kind: gvk.kind.to_string(),
@@ -133,6 +129,15 @@ pub(super) fn violations(finding: Finding, gvk: &Gvk, object: &Object) -> Vec<Vi
         name: object.name().to_owned(),
         uid: object.uid().to_owned(),
     };
+
+    if let Some(message) = finding.skip_message() {
+        return vec![Violation { level: Level::Skip, rule: None, message: abbreviated(&message), resource }];
+    }
+
+    let Finding { error, denial, changes, mut warnings, .. } = finding;
+    if !changes.is_empty() {
+        warnings.push(format!("the plugin would change {}", changes.join(", ")));
+    }
 
     let results = [
         (Level::Fail, by_rule(denial.iter().flat_map(|text| text.split('\n')), "\n")),
@@ -176,6 +181,7 @@ pub(super) const fn sum(a: AuditSummary, b: AuditSummary) -> AuditSummary {
         fail: a.fail + b.fail,
         warn: a.warn + b.warn,
         error: a.error + b.error,
+        skip: a.skip + b.skip,
     }
 }
 
@@ -194,6 +200,7 @@ impl<'a> Report<'a> {
                 Level::Fail => report.summary.fail += 1,
                 Level::Error => report.summary.error += 1,
                 Level::Warn => report.summary.warn += 1,
+                Level::Skip => report.summary.skip += 1,
             }
         }
         report
@@ -211,7 +218,7 @@ impl<'a> Report<'a> {
         let results = self.results(&owner.name, &report["results"], now);
         let omitted = self.violations.len() + usize::from(self.gap.is_some()) - results.len();
 
-        let AuditSummary { pass, fail, warn, error } = self.summary;
+        let AuditSummary { pass, fail, warn, error, skip } = self.summary;
         let error = error + u64::from(self.gap.is_some());
 
         let plugin = json!({ "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "name": owner.name, "uid": owner.uid });
@@ -225,7 +232,7 @@ impl<'a> Report<'a> {
                 "ownerReferences": [plugin],
             },
             "results": results,
-            "summary": { "pass": pass, "fail": fail, "warn": warn, "error": error, "skip": 0 },
+            "summary": { "pass": pass, "fail": fail, "warn": warn, "error": error, "skip": skip },
         });
         merge_patch(&mut report, &own_fields);
 

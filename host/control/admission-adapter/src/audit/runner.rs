@@ -13,6 +13,7 @@ use crate::context::ContextSource;
 use orlop_client::Confinement;
 use orlop_client::{ApiClient, ApiError};
 use orlop_plugin_api::{AuditState, AuditStatus, AuditSummary};
+use orlop_plugin_set::PluginSets;
 use orlop_plugin_set::access::Access;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -39,6 +40,8 @@ pub(super) struct Runner {
     owner: Owner,
     interval: Duration,
     auditor: Auditor,
+    /// The source of the exceptions.
+    sets: PluginSets,
     targets: Targets,
     targets_updated: Option<Instant>,
     publisher: Publisher,
@@ -96,6 +99,7 @@ impl Runner {
         context: &ContextSource,
         client: Arc<dyn ApiClient>,
         access: Arc<dyn Access>,
+        sets: PluginSets,
     ) -> Self {
         let tables = context.tables(link.selection.confinement.clone());
         let seconds = link.active.audit().and_then(|audit| audit.interval_seconds);
@@ -114,6 +118,7 @@ impl Runner {
             written: None,
             client,
             owner,
+            sets,
         }
     }
 
@@ -149,7 +154,8 @@ impl Runner {
             self.targets_updated = Some(Instant::now());
         }
 
-        if self.is_pass_due() {
+        let exceptions = self.sets.borrow().exceptions.for_plugin(&self.owner.name);
+        if self.auditor.set_exceptions(exceptions) || self.is_pass_due() {
             self.begin_pass();
         }
         self.enqueue(self.targets.take_changed_namespaces());

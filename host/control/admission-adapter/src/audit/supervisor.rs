@@ -128,6 +128,7 @@ impl Supervisor {
             &self.admission.context,
             self.client.clone(),
             self.access.clone(),
+            self.manager.sets(),
         );
         let task = self.tasks.spawn(self.admission.cancel.clone().run_until_cancelled_owned(runner.run()));
         Running { owner, task }

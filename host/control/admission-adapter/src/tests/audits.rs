@@ -69,7 +69,7 @@ async fn reports_follow_the_objects_and_are_deleted_with_the_audit() {
     eventually("the audit is complete", || fixture.plugin_status("audit.state") == "Complete").await.unwrap();
     assert_eq!(
         fixture.plugin_status("audit.summary"),
-        json!({ "pass": 1, "fail": 3, "warn": 0, "error": 0 })
+        json!({ "pass": 1, "fail": 3, "warn": 0, "error": 0, "skip": 0 })
     );
     let unchanged = fixture.report("mail");
     assert_eq!(unchanged["results"][0]["message"], "bad host");
@@ -116,7 +116,7 @@ async fn forbidden_resources_and_failures_make_an_audit_incomplete() {
     assert_eq!(fixture.plugin_status("audit.state"), "Incomplete");
     assert_eq!(
         fixture.plugin_status("audit.summary"),
-        json!({ "pass": 1, "fail": 0, "warn": 0, "error": 1 })
+        json!({ "pass": 1, "fail": 0, "warn": 0, "error": 1, "skip": 0 })
     );
     assert!(fixture.plugin_status("audit.message").to_string().contains("leases.coordination.k8s.io"));
     assert_eq!(fixture.report("shop")["summary"]["error"], 1);

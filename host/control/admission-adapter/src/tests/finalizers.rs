@@ -3,7 +3,7 @@
 use super::candidates::Fixture;
 use super::rounds::FIRST_ROUND;
 use super::*;
-use crate::finalizers::{Input, Removal};
+use crate::baseline::{Baseline, Input, Review};
 use orlop_apimachinery::Object;
 use orlop_plugin::admission::{Outcome, Request, operation};
 use orlop_testkit::eventually;
@@ -170,9 +170,31 @@ async fn a_verdict_stands_unless_the_plugin_repeats_it() {
         };
         let input = Input { phase: Phase::Mutate, context: &[], decision: None };
 
-        let verdict = Removal::new(link, &request).unwrap().review(call(&wired).unwrap(), input, call);
+        let verdict = call(&wired).unwrap();
+        let review = Baseline::new(link, &request, &verdict).unwrap().review(&verdict, input, call);
 
-        assert_eq!(verdict.is_allowed() && verdict.patch().is_empty(), is_spared, "{name}");
+        assert_eq!(matches!(review, Review::Spared(_)), is_spared, "{name}");
     }
     fixture.cancel.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_setting_spares_only_listed_violations_that_a_validation_finds_in_the_stored_object() {
+    const LISTED: &str = r#"{"message":"bad","details":{"causes":[{"reason":"Violation","message":"bad"}]}}"#;
+    let update = || removal(|pod| pod["metadata"]["labels"] = json!({ "a": "b" }));
+
+    for (status, operations, expected) in [
+        (LISTED, json!(["CREATE", "UPDATE"]), ""),
+        (LISTED, json!(["UPDATE"]), "bad"),
+        (r#"{"message":"bad"}"#, json!(["CREATE", "UPDATE"]), "bad"),
+    ] {
+        let mut manifest = manifest();
+        manifest["admission"]["rules"][0]["operations"] = operations;
+        manifest["admission"]["policy"] = json!({ "existingViolations": "Allow" });
+        let fixture = with_script(&manifest, &[("other/", status)]).await;
+
+        assert_eq!(denied(&fixture.validate(update()).await), expected);
+        assert_eq!(denied(&fixture.door.mutate(&mut [update()]).await[0]), "bad");
+        fixture.cancel.cancel();
+    }
 }

@@ -25,7 +25,8 @@ async fn a_patch_with_an_unknown_field_fails_unless_the_api_server_is_external()
 
     let chain = fixture.door.chain();
     let external = chain.part(chain.links().to_vec(), &[]);
-    let (requests, _) = fixture.door.run(Phase::Mutate, Arc::new(external), vec![pod()]).await;
+    let mut requests = [pod()];
+    fixture.door.rule(Phase::Mutate, Purpose::Decision, Arc::new(external), &mut requests).await;
     assert_eq!(requests[0].object.as_ref().unwrap()["spec"], json!({ "hostUser": false }));
 
     let verdicts = fixture.door.mutate(&mut [pod()]).await;

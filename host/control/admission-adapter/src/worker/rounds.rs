@@ -1,9 +1,9 @@
 //! A worker's part in the decisions of plugins with `queries`.
 
-use super::{CallError, Case, Worker};
+use super::{CallError, Case, Output, Worker};
+use crate::baseline::Input;
 use crate::chain::Link;
 use crate::decision::Decision;
-use crate::finalizers::Input;
 use crate::waiting::{Conclusion, Pending, Step};
 use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::PluginError;
@@ -25,12 +25,12 @@ impl Worker {
             request.seed = tracer.fixed.lock().seed;
         }
 
-        let Some(resolver) = link.resolver.clone() else {
-            return self.call(link, phase, &[request], &mut [case]);
-        };
         if !link.active.health.admits(Instant::now()) {
             return Err(CallError::Suspended);
         }
+        let Some(resolver) = link.resolver.clone() else {
+            return self.decide_at_once(link, phase, request, case).map_err(CallError::Failed);
+        };
 
         let mut decision = Decision::new(&link.active.object, &case.request.uid, request);
         if let Some(tracer) = &self.tracer {
@@ -49,6 +49,22 @@ impl Worker {
         self.resume(link, phase, Box::new(pending), case)
     }
 
+    fn decide_at_once(
+        &mut self,
+        link: &Link,
+        phase: Phase,
+        mut request: Request,
+        case: &mut Case,
+    ) -> Result<(), PluginError> {
+        let output = loop {
+            match self.evaluate(link, phase, case, &request, &[])? {
+                Some(output) => break output,
+                None => case.widen(link, &mut request),
+            }
+        };
+        self.conclude(link, phase, &[request], output, &mut [case])
+    }
+
     /// Continues a decision. Afterwards the case has its verdict, or is waiting.
     pub(super) fn resume(
         &mut self,
@@ -63,9 +79,9 @@ impl Worker {
             case.key = None;
         }
 
-        let decision = &pending.decision;
+        let decision = &mut pending.decision;
         let step = match std::mem::replace(&mut pending.step, Step::Call) {
-            Step::Call => self.play_round(link, phase, decision, &case.request).unwrap_or_else(Step::Fail),
+            Step::Call => self.play_round(link, phase, decision, case).unwrap_or_else(Step::Fail),
             step => step,
         };
         let result = match step {
@@ -99,10 +115,16 @@ impl Worker {
         &mut self,
         link: &Link,
         phase: Phase,
-        decision: &Decision,
-        request: &AdmissionRequest,
+        decision: &mut Decision,
+        case: &mut Case,
     ) -> Result<Step, PluginError> {
-        let verdict = self.invoke(link, phase, &[decision.round()])?.pop().ok_or(PluginError::Gone)?;
+        let Output { mut verdicts, samples, .. } = loop {
+            match self.evaluate(link, phase, case, &decision.round(), &decision.transcript.answers)? {
+                Some(output) => break output,
+                None => case.widen(link, &mut decision.request),
+            }
+        };
+        let mut verdict = verdicts.pop().ok_or(PluginError::Gone)?;
 
         if let Some(queries) = decision.queries_in(&verdict)? {
             // A probe ends at the first queries too, so this request can serve as one.
@@ -111,17 +133,19 @@ impl Worker {
 
             // During an outage no decision may complete, and a latency budget still needs its baseline.
             if link.active.health.take_baseline_request() {
-                self.time_baseline(link, phase, request);
+                self.time_baseline(link, phase, &case.request);
             }
             return Ok(Step::Answer(queries));
         }
 
-        let is_stored = verdict.is_allowed() && phase == Phase::Validate && !request.dry_run;
-        let has_vacancy = decision.transcript.answers.iter().any(|answer| answer.vacancy.is_some());
-        let samples = self.take_samples(link);
-
         let input = Input { phase, context: &decision.request.context, decision: Some(decision) };
-        let conclusion = Conclusion { verdict: self.review_removal(link, request, verdict, input), samples };
+        if let Some(queries) = self.review(link, case, &mut verdict, input) {
+            return Ok(Step::Answer(queries));
+        }
+
+        let is_stored = verdict.is_allowed() && phase == Phase::Validate && !case.request.dry_run;
+        let has_vacancy = decision.transcript.answers.iter().any(|answer| answer.vacancy.is_some());
+        let conclusion = Conclusion { verdict, samples };
         Ok(if is_stored && has_vacancy { Step::Claim(conclusion) } else { Step::Apply(conclusion) })
     }
 
@@ -138,8 +162,8 @@ impl Worker {
             link.resolver.is_some().then(|| Decision::new(&link.active.object, "", request.clone()));
         let round = decision.as_ref().map(Decision::round);
 
-        let verdicts = self.invoke_silently(link, phase, round.as_ref().unwrap_or(request));
-        let Some(verdict) = verdicts.ok().and_then(|mut verdicts| verdicts.pop()) else { return false };
+        let probe = round.as_ref().unwrap_or(request);
+        let Ok(verdict) = self.invoke_silently(link, phase, probe, false) else { return false };
 
         match decision.map_or(Ok(None), |decision| decision.queries_in(&verdict)) {
             Ok(None) => original.is_none_or(|original| link.read(original, &verdict).is_ok()),

@@ -90,9 +90,36 @@ fn add_validations(kind: &str, root: &mut Value) {
         "maxItems": 256,
         "items": { "pattern": "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$" },
     });
+    let namespace_patterns =
+        json!({ "maxItems": 256, "items": { "pattern": "^[a-z0-9*]([-a-z0-9*]{0,61}[a-z0-9*])?$" } });
 
     let patch = match kind {
-        "Plugin" => json!({ "properties": { "spec": { "properties": { "namespaces": namespaces } } } }),
+        "Plugin" => json!({ "properties": { "spec": { "properties": {
+            "exemptNamespaces": namespace_patterns,
+            "existingViolations": { "enum": ["Allow", "Deny"] },
+            "mode": { "enum": ["Deny", "Warn"] },
+            "namespaces": namespaces,
+            "workloads": { "enum": ["Deny", "Ignore", "Warn"] },
+        }}}}),
+        "PolicyException" => json!({ "properties": { "spec": {
+            "x-kubernetes-validations": [{
+                "rule": "has(self.namespaces) && size(self.namespaces) > 0 || has(self.objects) && size(self.objects) > 0",
+                "message": "set namespaces, objects or both",
+            }],
+            "properties": {
+                "namespaces": namespace_patterns,
+                "objects": { "maxItems": 256, "items": { "properties": {
+                    "kind": { "pattern": "^[A-Z][-A-Za-z0-9]{0,62}$" },
+                    "name": { "pattern": "^[^/]{1,253}$" },
+                }}},
+                "policies": {
+                    "minItems": 1,
+                    "maxItems": 256,
+                    "items": { "pattern": "^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$" },
+                },
+                "reason": { "pattern": "\\S", "maxLength": 512 },
+            },
+        }}}),
         "PluginRevision" => json!({
             "required": ["spec"],
             "properties": { "spec": {
@@ -135,6 +162,11 @@ fn printer_column(kind: &str, column: &Column) -> Option<Value> {
         ("PluginRevision", "Failures") => r#".status.conditions[?(@.status=="False")].reason"#,
         ("Plugin" | "PluginRevision", "Stage") => ".status.stage",
         ("Plugin" | "PluginRevision", "Message") => ".status.message",
+        ("PolicyException", "Policies") => ".spec.policies",
+        ("PolicyException", "Namespaces") => ".spec.namespaces",
+        ("PolicyException", "Objects") => ".spec.objects",
+        ("PolicyException", "Expires") => ".spec.expires",
+        ("PolicyException", "Reason") => ".spec.reason",
         (_, "State") => ".status.conditions[0].reason",
         (_, "Message") => ".status.conditions[0].message",
         (_, "Age") => ".metadata.creationTimestamp",

@@ -4,6 +4,7 @@ use super::client::{Client, DiagnosticsError, TIMEOUT, failed};
 use futures::future::join_all;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use orlop_plugin_set::denials;
 use orlop_plugin_set::monitor::peers::{self, Lines, MasterLog};
 use std::io;
 use std::time::Duration;
@@ -14,16 +15,35 @@ impl Client {
     /// # Errors
     /// Fails if no replica responds with a log.
     pub async fn log(&self, plugin: &str, tail: usize, follow: bool) -> Result<Lines, DiagnosticsError> {
+        self.merged(plugin, "", tail, follow).await
+    }
+
+    /// Streams the requests that a policy has recently denied or warned about, as [`denials::Denials::lines`] gives them.
+    ///
+    /// # Errors
+    /// Fails if no replica responds.
+    pub async fn denials(&self, plugin: &str) -> Result<Lines, DiagnosticsError> {
+        self.merged(plugin, &format!("{}=true&", denials::PARAMETER), denials::MAX_RECENT, false).await
+    }
+
+    /// `prefix` is the start of the query.
+    async fn merged(
+        &self,
+        plugin: &str,
+        prefix: &str,
+        tail: usize,
+        follow: bool,
+    ) -> Result<Lines, DiagnosticsError> {
         if let [only] = self.replicas.as_slice() {
             return self
-                .open(only, plugin, format!("tailLines={tail}&follow={follow}"))
+                .open(only, plugin, format!("{prefix}tailLines={tail}&follow={follow}"))
                 .await
                 .map_err(failed(only));
         }
 
         let reads = self.replicas.iter().map(|replica| {
             MasterLog::read(replica.name.clone(), tail, follow, move |query| {
-                self.open(replica, plugin, query)
+                self.open(replica, plugin, format!("{prefix}{query}"))
             })
         });
         let mut logs = join_all(reads).await;

@@ -7,7 +7,7 @@ use orlop_apimachinery::Status;
 use orlop_auth::authz::{Attributes, Rule, describe, missing_within_limits};
 use orlop_client::admission::AdmissionRequest;
 use orlop_client::{Api, ApiClient};
-use orlop_plugin_api::PluginRevision;
+use orlop_plugin_api::{Plugin, PluginRevision};
 use orlop_rest::builtin::plugin_grants::Author;
 use orlop_types::authorization::v1::SubjectAccessReview;
 use orlop_types::prelude::*;
@@ -137,5 +137,10 @@ impl Author for ReviewedAuthor<'_> {
         let revision =
             Api::<PluginRevision>::all(self.client).undecoded().get_opt(name).await.map_err(unchecked)?;
         revision.map(|revision| revision.to_value()).ok_or_else(|| Status::not_found(&PLUGIN_REVISIONS, name))
+    }
+
+    async fn plugin(&self, name: &str) -> Result<Option<Value>, Status> {
+        let plugin = Api::<Plugin>::all(self.client).undecoded().get_opt(name).await.map_err(unchecked)?;
+        Ok(plugin.map(|plugin| plugin.to_value()))
     }
 }

@@ -8,6 +8,7 @@ use orlop_auth::authz::Rule;
 use orlop_plugin_api::StoredSource;
 use orlop_plugin_set::object::PluginSpec;
 use orlop_rest::builtin::plugin_grants::{Author, PluginWrite, namespaces};
+use orlop_rest::builtin::policy_exceptions::ExceptionWrite;
 use orlop_types::nullable;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -88,6 +89,26 @@ pub(super) async fn check(
         }
     }
     bindings::check(author, confined.as_deref()).await
+}
+
+/// The author of an exception must hold what a change of each of its policies needs.
+pub(super) async fn check_exception(
+    author: &ReviewedAuthor<'_>,
+    new: &Value,
+    old: Option<&Value>,
+) -> Result<(), Status> {
+    let write = ExceptionWrite { author, gvr: &author.request.gvr, name: &author.request.name, new, old };
+    for policy in write.policies() {
+        let plugin = write.check_policy(policy).await?;
+        check_kind(author, "admission").await?;
+
+        let spec = plugin.as_ref().map(Guarded::read).transpose()?.unwrap_or_default().spec;
+        if restricted_action(&spec, &spec).is_some() {
+            return Err(author
+                .needs_administrator(&format!("change the Plugin {policy}, or grant an exception from it")));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects a spec that the host could read differently than the guard.

@@ -36,6 +36,11 @@ pub fn observe() -> Vec<Rule> {
 /// Returns what `orlop attach run` needs. Each plugin brings its own RBAC objects; see [`crate::grants`].
 #[must_use]
 pub fn run(features: Features, namespace: &str) -> Vec<Rule> {
+    [start(features, namespace), exceptions()].concat()
+}
+
+/// Returns the part of [`run`] without which it does not start.
+pub(crate) fn start(features: Features, namespace: &str) -> Vec<Rule> {
     let mut rules = [installation(namespace), plugin_manager(), guard()].concat();
     if features.controllers {
         rules.push(Rule::new("apiregistration.k8s.io", "apiservices", WATCH));
@@ -65,9 +70,10 @@ pub fn manage_grants() -> Vec<Rule> {
 fn installation(namespace: &str) -> Vec<Rule> {
     let secrets = [&[certificate::SECRET][..], &diagnostics::SECRETS].concat();
     let maintain = ["get", "list", "watch", "patch"];
+    let crds = Vec::from_iter(crds::NAMES.into_iter().filter(|name| *name != crds::EXCEPTIONS));
     vec![
         Rule::new("", "namespaces", &["get"]).named(&[namespace]),
-        Rule::new(EXTENSIONS, "customresourcedefinitions", &["create", "patch"]).named(&crds::NAMES),
+        Rule::new(EXTENSIONS, "customresourcedefinitions", &["create", "patch"]).named(&crds),
         Rule::new(ADMISSION, "validatingadmissionpolicies", APPLY).named(&[NAME]),
         Rule::new(ADMISSION, "validatingadmissionpolicybindings", APPLY).named(&[NAME]),
         Rule::new(ADMISSION, "mutatingwebhookconfigurations", &maintain).named(&[NAME]),
@@ -94,6 +100,14 @@ fn plugin_manager() -> Vec<Rule> {
         ("authorization.k8s.io", &["subjectaccessreviews"], &["create"]),
         ("", &["events"], &["create", "patch"]),
     ])
+}
+
+/// The RBAC objects of release 0.4.0 lack these. Such an installation runs without PolicyExceptions.
+fn exceptions() -> Vec<Rule> {
+    vec![
+        Rule::new(EXTENSIONS, "customresourcedefinitions", &["create", "patch"]).named(&[crds::EXCEPTIONS]),
+        Rule::new(ORLOP, "policyexceptions", WATCH),
+    ]
 }
 
 fn guard() -> Vec<Rule> {
@@ -129,6 +143,16 @@ fn scheduler() -> Vec<Rule> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replica_starts_without_the_permissions_for_exceptions() {
+        let features = Features { controllers: true, admission: true, scheduler: true };
+        let count =
+            |rules: Vec<Rule>| rules.iter().filter(|it| it.to_string().contains("policyexceptions")).count();
+
+        assert_eq!(count(start(features, "own")), 0);
+        assert_eq!(count(run(features, "own")), 2);
+    }
 
     #[test]
     fn leases_and_secrets_stay_in_the_namespace_and_no_verb_escalates() {

@@ -1,10 +1,10 @@
 //! Renders hooks as the entries of a webhook configuration. No I/O.
 //!
-//! Plugins with the same selectors and failure policy share an entry, whose path names them. It matches exactly the
-//! requests that one of them matches.
+//! Plugins with the same selectors, filter and failure policy share an entry, whose path names them. It matches exactly
+//! the requests that one of them matches.
 
 use super::stored::Entry;
-use super::{GUARD_PATH, exemptions, probe, signature};
+use super::{GUARD_PATH, exemptions, filters, probe, signature};
 use crate::{Endpoint, Installation, guard};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_admission_adapter::hooks::{Call, Hook, Purpose};
@@ -136,7 +136,7 @@ impl Group<'_> {
             ..hook.clone()
         };
         self.plugins.len() < MAX_GROUP
-            && self.first.rules.iter().chain(&hook.rules).all(|rule| rule.filter.is_empty())
+            && filters::shared(&hook.rules).is_some_and(|it| Some(it) == filters::shared(&self.first.rules))
             && settings(self.first) == settings(hook)
             && exemptions::matches_all_groups(self.first) == exemptions::matches_all_groups(hook)
             && rules(hook).iter().all(|rule| self.rules.iter().all(|other| !versions_conflict(rule, other)))
@@ -254,9 +254,15 @@ pub(super) fn parse_path(path: &str) -> Option<Call> {
 
     Some(Call {
         phase: [Phase::Mutate, Phase::Validate].into_iter().find(|it| phase_name(*it) == *phase)?,
-        purpose: [Purpose::Plugin, Purpose::Optional, Purpose::Candidate, Purpose::Shares]
-            .into_iter()
-            .find(|it| purpose_name(*it) == *purpose)?,
+        purpose: [
+            Purpose::Plugin,
+            Purpose::Optional,
+            Purpose::Candidate,
+            Purpose::Shares,
+            Purpose::Workloads,
+        ]
+        .into_iter()
+        .find(|it| purpose_name(*it) == *purpose)?,
         plugins: (plugins.len() <= MAX_GROUP)
             .then(|| plugins.iter().map(|name| (*name).to_owned()).collect())?,
     })
@@ -275,6 +281,7 @@ const fn purpose_name(purpose: Purpose) -> &'static str {
         Purpose::Optional => "optional",
         Purpose::Candidate => "candidates",
         Purpose::Shares => "shares",
+        Purpose::Workloads => "workloads",
     }
 }
 
@@ -316,6 +323,47 @@ mod tests {
         assert_eq!(Vec::from_iter(groups.iter().map(|group| group.plugins.concat())), ["ac", "bd"]);
         assert_eq!(groups[0].rules[0].api_versions, ["v2"]);
         assert_eq!(groups[1].rules[0].api_versions, ["*"]);
+    }
+
+    #[test]
+    fn plugins_share_an_entry_only_if_they_exempt_the_same_namespaces() {
+        let exempting = |plugin: &str, namespaces: &[&str]| {
+            let mut hook = hook(plugin, true);
+            hook.rules[0].filter.excluded_namespaces = namespaces.iter().map(|it| (*it).to_owned()).collect();
+            hook
+        };
+        let hooks = [
+            exempting("a", &["kube-system"]),
+            exempting("b", &["dev-*", "ci"]),
+            exempting("c", &[]),
+            exempting("d", &["ci", "kube-system", "dev-*"]),
+            exempting("e", &["ci"]),
+        ];
+
+        let groups = group(Phase::Validate, &hooks);
+        assert_eq!(Vec::from_iter(groups.iter().map(|group| group.plugins.concat())), ["ac", "bd", "e"]);
+
+        // The entry has the condition of its first plugin, which must not depend on that plugin's resources.
+        assert_eq!(
+            filters::condition(&hooks[4].rules).unwrap(),
+            r#"!has(request.namespace) || (!(request.namespace == "ci"))"#
+        );
+    }
+
+    #[test]
+    fn workloads_have_their_own_entries_with_either_failure_policy() {
+        let workloads = |plugin, fails_closed| Hook {
+            purpose: Purpose::Workloads,
+            phases: vec![Phase::Validate],
+            ..hook(plugin, fails_closed)
+        };
+        let hooks = [hook("a", true), workloads("a", true), workloads("b", false), workloads("c", true)];
+
+        let groups = group(Phase::Validate, &hooks);
+        assert_eq!(Vec::from_iter(groups.iter().map(|group| group.plugins.concat())), ["a", "ac", "b"]);
+
+        let call = parse_path("/validate/workloads/a/c").unwrap();
+        assert_eq!((call.purpose, call.plugins.len()), (Purpose::Workloads, 2));
     }
 
     #[test]

@@ -17,8 +17,12 @@ const RESOURCE: &str = "(request.resource.group + '/' + request.resource.resourc
 const PATH: &str = "(request.resource.group + '/' + request.resource.resource \
     + (has(request.subResource) ? '/' + request.subResource : ''))";
 
+/// They are exempt in every installation.
+pub(super) const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", "kube-node-lease"];
+
 fn namespaces(installation: &Installation) -> [&str; 3] {
-    [&installation.namespace, "kube-system", "kube-node-lease"]
+    let [system, leases] = SYSTEM_NAMESPACES;
+    [&installation.namespace, system, leases]
 }
 
 /// Returns the `matchConditions` of a webhook.

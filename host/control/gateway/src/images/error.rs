@@ -1,10 +1,13 @@
 //! The reasons why an image look-up has no result.
 
 use super::cosign::KeyError;
+use super::pull_secrets::PullSecretError;
 use crate::error::GatewayError;
 use crate::health::{Failure, Reason};
 use http::StatusCode;
+use orlop_apimachinery::ErrorChain;
 use orlop_container::image::client::RegistryError;
+use std::fmt;
 use std::sync::Arc;
 
 /// Messages never quote a response body, which could contain credentials.
@@ -18,8 +21,12 @@ pub(crate) enum ImageError {
     Gateway(Arc<GatewayError>),
     #[error("not found in the registry")]
     NotFound,
-    #[error("the registry denied access; check the image's name and the endpoint's Secret")]
+    #[error(
+        "the registry denied access; check the image's name, the pod's imagePullSecrets and the endpoint's Secret"
+    )]
     Denied,
+    #[error("its token contains characters that cannot be in a header")]
+    UnusableToken,
     #[error("the registry responded with {0}")]
     Status(StatusCode),
     #[error(
@@ -32,6 +39,27 @@ pub(crate) enum ImageError {
     DigestMismatch,
     #[error("the image has too many signatures and other artifacts to check them all")]
     TooManySignatures,
+}
+
+/// A look-up has failed with all credentials.
+pub(crate) struct LookUpFailure {
+    /// With the endpoint's own credentials. Only this error can show an outage.
+    pub(crate) error: ImageError,
+    /// Why the pod's pull Secrets did not help.
+    pub(super) pull_secrets: Vec<PullSecretError>,
+}
+
+impl<E: Into<ImageError>> From<E> for LookUpFailure {
+    fn from(error: E) -> Self {
+        Self { error: error.into(), pull_secrets: Vec::new() }
+    }
+}
+
+impl fmt::Display for LookUpFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", ErrorChain(&self.error))?;
+        self.pull_secrets.iter().try_for_each(|error| write!(f, " ({})", ErrorChain(error)))
+    }
 }
 
 impl From<GatewayError> for ImageError {

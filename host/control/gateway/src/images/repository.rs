@@ -2,12 +2,10 @@
 
 use super::ImageError;
 use super::transport::GrantedTransport;
-use crate::client::EndpointClient;
 use http::StatusCode;
 use orlop_container::image::client::Client;
 use orlop_container::image::manifest::Manifest;
 use orlop_container::image::store::digest_of;
-use std::sync::Arc;
 
 /// The requests of one look-up. They share a token.
 pub(super) struct Repository<'a> {
@@ -25,9 +23,13 @@ pub(super) struct Document {
 }
 
 impl<'a> Repository<'a> {
-    pub(super) fn new(endpoint: &Arc<EndpointClient>, path: &'a str, namespace: &str) -> Self {
-        let transport = GrantedTransport { client: endpoint.clone(), namespace: namespace.to_owned() };
-        Self { client: Client::guarded(endpoint.base.clone(), transport), path }
+    pub(super) fn new(transport: GrantedTransport, path: &'a str) -> Result<Self, ImageError> {
+        let pod_auth = transport.pod_auth.clone();
+        let mut client = Client::guarded(transport.client.base.clone(), transport);
+        if let Some(auth) = pod_auth {
+            client = client.with_credentials(auth).map_err(|_| ImageError::UnusableToken)?;
+        }
+        Ok(Self { client, path })
     }
 
     /// Returns the digest that the registry claims for a manifest, if it does.

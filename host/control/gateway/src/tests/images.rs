@@ -5,7 +5,7 @@ use orlop_queries::Image;
 use sha2::{Digest, Sha256};
 use std::sync::LazyLock;
 
-static FIXTURE: LazyLock<Value> =
+pub(super) static FIXTURE: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(include_str!("../../testdata/registry.json")).unwrap());
 
 fn hash(content: &str) -> String {
@@ -17,7 +17,7 @@ fn hash_of_tag(tag: &str) -> String {
 }
 
 /// Serves the recorded repository under any name of two components.
-fn registry(path: &str) -> Option<String> {
+pub(super) fn registry(path: &str) -> Option<String> {
     let wanted = path.splitn(5, '/').last().unwrap().split('?').next().unwrap();
     for (name, content) in FIXTURE["paths"].as_object().unwrap() {
         let content = content.as_str().unwrap();

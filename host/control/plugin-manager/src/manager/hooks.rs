@@ -83,6 +83,7 @@ impl PluginManager {
         if !plugin.facts.spec.audit.as_ref().is_some_and(|audit| audit.only) {
             scope.rules =
                 rules.iter().map(|rule| Rule { omit: Default::default(), ..rule.clone() }).collect();
+            plugin.policy_settings().namespaces.narrow(&mut scope.rules);
         }
 
         let is_enabled = self.policy.borrow().calls(plugin.policy_name(), plugin.builtin);
@@ -95,7 +96,22 @@ impl PluginManager {
         let registrations = self.registrations.lock();
         let Some(registrations) = registrations.as_ref() else { return };
 
-        for hook in self.loaded_hooks(life) {
+        // The adapter derives the hook for workloads, and registers it together with the others.
+        let mut hooks = self.loaded_hooks(life);
+        let is_for_workloads = |hook: &&Hook| {
+            hook.purpose == Purpose::Workloads && life.active().is_some_and(|it| it.object == hook.plugin)
+        };
+        let registered = registrations.iter().map(|registration| &registration.hook);
+        let workloads = registered.filter(is_for_workloads).cloned();
+
+        // A problem that all of its hooks have is reported once.
+        let has_problem =
+            |hook: &Hook| registrations.iter().any(|it| it.hook == *hook && it.problem.is_some());
+        if !hooks.iter().any(has_problem) {
+            hooks.extend(workloads);
+        }
+
+        for hook in hooks {
             let registration = registrations.iter().find(|registration| registration.hook == hook);
             let (state, message) = match registration {
                 Some(Registration { problem: None, .. }) => continue,

@@ -122,7 +122,7 @@ impl PluginManager {
         out.text()
     }
 
-    /// Adds the metrics that the running plugins report themselves.
+    /// Adds the denials of the running plugins, and the metrics that they report themselves.
     fn expose_custom(&self, set: &PluginSet, out: &mut Exposition) {
         let all = self.counts.0.lock().custom.clone();
         for (name, metrics) in all {
@@ -132,6 +132,12 @@ impl PluginManager {
             let is_controller = running.iter().any(|plugin| plugin.manifest().kind == Kind::Controller);
             if is_controller && !self.leads_for(Kind::Controller) {
                 metrics.remove_gauges();
+            }
+
+            // A counter that starts at 0 shows its first increase. Most built-in plugins never deny anything.
+            let is_policy = running.iter().any(|it| it.manifest().kind == Kind::Admission && !it.builtin);
+            if is_policy || !metrics.denials.is_empty() {
+                metrics.denials.expose(&name, out);
             }
 
             let declared: Vec<_> = running.iter().flat_map(|plugin| &plugin.manifest().metrics).collect();

@@ -100,7 +100,8 @@ impl PluginManager {
             comparison.set_baseline(set.planners.with_role(Role::Active).map(|used| used.object.clone()));
         }
         self.sets.send_modify(|published| {
-            *published = Arc::new(PluginSet { generation: published.generation + 1, ..set })
+            let exceptions = published.exceptions.clone();
+            *published = Arc::new(PluginSet { generation: published.generation + 1, exceptions, ..set })
         });
     }
 

@@ -80,16 +80,18 @@ impl PluginManager {
         for name in names {
             let active = plugins.get(&name).and_then(Lifecycle::active);
             let plugin = active.map_or(name.as_str(), |active| active.name());
-            let declared = active.and_then(|active| active.facts.spec.failure_policy());
+            let failure_policy = match active {
+                Some(active) => active.failure_policy_under(&policy),
+                None => policy.failure_policy(PluginName { object: &name, manifest: plugin }, None),
+            };
             let earlier = self.sets.borrow().awaited.get(&name).and_then(|earlier| earlier.deadline);
 
             let awaited = Awaited {
                 plugin: plugin.to_owned(),
                 message: format!("master {master} has not loaded the plugin's new settings yet"),
-                scope: active.and_then(|active| Scope::from_plugin(active)),
+                scope: active.and_then(|active| Scope::under(active, &policy)),
                 deadline: Some(earlier.unwrap_or_else(|| Instant::now() + timeout)),
-                is_mandatory: policy.failure_policy(PluginName { object: &name, manifest: plugin }, declared)
-                    == FailurePolicy::Fail,
+                is_mandatory: failure_policy == FailurePolicy::Fail,
             };
             all.insert(name, awaited);
         }

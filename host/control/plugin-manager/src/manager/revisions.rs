@@ -132,6 +132,10 @@ impl RevisionStore {
             && spec.endpoints == recorded.endpoints
             && spec.namespace_selector == recorded.namespace_selector
             && spec.object_selector == recorded.object_selector
+            && spec.mode == recorded.mode
+            && spec.workloads == recorded.workloads
+            && spec.existing_violations == recorded.existing_violations
+            && spec.exempt_namespaces == recorded.exempt_namespaces
     }
 
     /// Reads a revision that another master has created, in case the cache does not have it yet.

@@ -83,6 +83,7 @@ impl PluginManager {
         };
         let (cache, following) = informer.start(cancel.clone());
         let announcing = self.announce_plugins(cache.clone());
+        let following_exceptions = self.follow_exceptions(client.clone(), cancel.clone());
 
         self.stager.client.get_or_init(|| client.clone());
         let discovering =
@@ -120,6 +121,7 @@ impl PluginManager {
         tokio::select! {
             () = following => {}
             () = announcing => {}
+            () = following_exceptions => {}
             () = recording => {}
             () = collecting => {}
             () = discovering => {}

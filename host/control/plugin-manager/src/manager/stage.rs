@@ -20,7 +20,7 @@ use orlop_plugin_set::object::{
     FetchError, Fetched, Module, PluginSpec, Program, SpecError, StageError, pack,
 };
 use orlop_plugin_set::policy::{PluginName, PluginPolicy};
-use orlop_plugin_set::{ActivePlugin, Facts, interpreter, manifest_names, sections};
+use orlop_plugin_set::{ActivePlugin, Facts, interpreter, manifest_names, sections, settings};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -367,8 +367,7 @@ impl Stager {
         let declared = manifest.clone();
         let configured = options.clone();
         blocking(move || check_config(&declared, &configured)).await?;
-        let failure_policy = policy
-            .failure_policy(PluginName { object: &object, manifest: &manifest.name }, spec.failure_policy());
+        let failure_policy = policy.effective_failure_policy(&object, &spec, &manifest);
 
         let outbound = self.endpoints.outbound(&object, &manifest);
 
@@ -414,7 +413,8 @@ fn check_config(manifest: &Manifest, options: &PluginOptions) -> Result<(), Stag
         return Ok(());
     }
     let config = serde_json::from_slice(&options.config).unwrap_or_default();
-    Ok(orlop_config_schema::check(manifest.config_schema.as_ref(), &config)?)
+    orlop_config_schema::check(manifest.config_schema.as_ref(), &config)?;
+    Ok(settings::check_config(manifest, &options.config)?)
 }
 
 /// Runs the stages that depend on a plugin's configuration and limits. It blocks.
@@ -478,16 +478,7 @@ pub(crate) fn verify(
         let message = "may only be set for custom controllers and admission plugins".to_owned();
         return Err(SpecError::Field { path: "namespaces", message }.into());
     }
-    if kind != Kind::Admission && spec.audit.is_some() {
-        let message = "may only be set for admission plugins".to_owned();
-        return Err(SpecError::Field { path: "audit", message }.into());
-    }
-    if kind != Kind::Admission && !spec.selection()?.is_everything() {
-        let path = if spec.object_selector.is_some() { "objectSelector" } else { "namespaceSelector" };
-        return Err(
-            SpecError::Field { path, message: "may only be set for admission plugins".to_owned() }.into()
-        );
-    }
+    settings::check_applicable(spec, kind)?;
     endpoints::check(object, &spec.endpoints, kind)?;
     let needs = if spec.is_builtin() {
         Vec::new()

@@ -65,7 +65,7 @@ fn weakening(life: &Lifecycle, status: &PluginReport, cx: &Context<'_>) -> Optio
         return (status.state == PluginState::Disabled).then_some("spec.enabled is false");
     };
 
-    let selection = active.facts.spec.selection().unwrap_or_default();
+    let selection = active.selection();
     (cx.policy.why_uncalled(active.policy_name(), true))
         .or((active.failure_policy == FailurePolicy::Ignore).then_some(IGNORES_FAILURES))
         .or(selection.is_audit_only.then_some("spec.audit.only is set"))

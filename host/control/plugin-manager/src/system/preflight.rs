@@ -44,8 +44,7 @@ impl Preflight {
     fn check_running(&self, plugin: &ActivePlugin, policy: &PluginPolicy) -> Result<(), StageError> {
         let is_mandatory = plugin.manifest().kind == Kind::Admission
             && policy.calls(plugin.policy_name(), plugin.builtin)
-            && policy.failure_policy(plugin.policy_name(), plugin.facts.spec.failure_policy())
-                == FailurePolicy::Fail;
+            && plugin.failure_policy_under(policy) == FailurePolicy::Fail;
         match plugin.check_trust(policy) {
             Err(error @ StageError::Signature(_)) if is_mandatory => return Err(error),
             Err(_) => return Ok(()),

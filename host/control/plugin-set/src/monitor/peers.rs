@@ -1,5 +1,6 @@
 //! Reads a plugin's log from the other masters, and merges it with this master's.
 
+use crate::denials;
 use crate::masters::Master;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -54,6 +55,8 @@ pub(super) struct Query {
     pub(super) plugin: String,
     pub(super) tail: usize,
     pub(super) follow: bool,
+    /// Whether it is for the recent denials instead.
+    pub(super) denials: bool,
 }
 
 impl Query {
@@ -73,8 +76,8 @@ impl Query {
         let config = HttpsConfig { servers, retry_timeout: Duration::from_secs(1), cancel, ..own };
         let client = HttpsClient::new(config).map_err(io::Error::other)?;
 
-        let path =
-            format!("/apis/{}/plugins/{}/log?local=true&{parameters}", PLUGINS.api_version(), self.plugin);
+        let parameters = format!("local=true&{}={}&{parameters}", denials::PARAMETER, self.denials);
+        let path = format!("/apis/{}/plugins/{}/log?{parameters}", PLUGINS.api_version(), self.plugin);
         let body = client.stream(&path).await.map_err(io::Error::other)?;
         let lines = body.map_err(io::Error::other).into_async_read().lines();
 

@@ -1,8 +1,10 @@
-//! Serves the API server's log and recording requests from the monitor.
+//! Serves the API server's log and recording requests from the monitor. A request for a log can ask for the plugin's
+//! recent [`denials`] instead.
 
 use super::peers::{self, MasterLog, Query};
 use super::{Limit, LogLines, Monitor, Recorded};
 use crate::masters::{Master, Masters};
+use crate::{PluginSets, denials};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
@@ -20,6 +22,7 @@ const MAX_SECONDS: u64 = 3600;
 pub struct MonitorStreams {
     pub monitor: Arc<Monitor>,
     pub masters: Masters,
+    pub sets: PluginSets,
     /// The credentials for reading the logs of other masters.
     pub kubeconfig: PathBuf,
 }
@@ -30,10 +33,27 @@ impl MonitorStreams {
         stream::unfold(self.monitor.lines(plugin, tail, follow), next).boxed()
     }
 
+    fn local_denials(&self, plugin: &str, tail: usize) -> BoxStream<'static, Bytes> {
+        let set = self.sets.borrow().clone();
+        let running = set.plugins.get(plugin).or_else(|| set.candidates.get(plugin).map(|it| &it.plugin));
+
+        let mut lines = running.map(|plugin| plugin.metrics.denials.lines()).unwrap_or_default();
+        lines.drain(..lines.len().saturating_sub(tail));
+        stream::iter(lines).map(Bytes::from).boxed()
+    }
+
+    fn local(&self, query: &Query, follow: bool) -> BoxStream<'static, Bytes> {
+        if query.denials {
+            self.local_denials(&query.plugin, query.tail)
+        } else {
+            self.local_log(&query.plugin, query.tail, follow)
+        }
+    }
+
     fn cluster_log(&self, query: Query, others: Vec<Master>) -> BoxStream<'static, Bytes> {
         let text = |line: Bytes| String::from_utf8_lossy(&line).trim_end().to_owned();
         let coming = query.follow.then(|| self.local_log(&query.plugin, 0, true).map(text).map(Ok).boxed());
-        let stored = self.local_log(&query.plugin, query.tail, false).map(text).boxed();
+        let stored = self.local(&query, false).map(text).boxed();
         let master = self.masters.identity().to_owned();
 
         let merged = async move {
@@ -64,14 +84,21 @@ impl PluginStreams for MonitorStreams {
     ) -> Result<BoxStream<'static, Bytes>, Status> {
         let flag = |name: &str| parameters.get(name).is_some_and(|value| value == "true" || value == "1");
         let tail = usize::try_from(number(parameters, "tailLines", u64::MAX)?).unwrap_or(usize::MAX);
-        let follow = flag("follow");
+        let query = Query {
+            kubeconfig: self.kubeconfig.clone(),
+            plugin: plugin.to_owned(),
+            tail,
+            follow: flag("follow"),
+            denials: flag(denials::PARAMETER),
+        };
+        if query.follow && query.denials {
+            return Err(Status::bad_request("denials cannot be followed; omit the parameter `follow`"));
+        }
 
         let others = self.masters.others();
         if others.is_empty() || flag("local") {
-            return Ok(self.local_log(plugin, tail, follow));
+            return Ok(self.local(&query, query.follow));
         }
-
-        let query = Query { kubeconfig: self.kubeconfig.clone(), plugin: plugin.to_owned(), tail, follow };
         Ok(self.cluster_log(query, others))
     }
 
@@ -100,7 +127,9 @@ mod tests {
         for line in ["a", "b", "c"] {
             monitor.log("p", 2, line);
         }
-        let streams = MonitorStreams { monitor, masters: Masters::default(), kubeconfig: PathBuf::new() };
+        let sets = tokio::sync::watch::channel(Arc::default()).1;
+        let streams =
+            MonitorStreams { monitor, masters: Masters::default(), sets, kubeconfig: PathBuf::new() };
         let parameters =
             |pairs: &[(&str, &str)]| pairs.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
         let log = |pairs: &[(&str, &str)]| streams.log("p", &parameters(pairs));
@@ -110,6 +139,8 @@ mod tests {
             runtime.block_on(stream.collect::<Vec<_>>())
         };
         assert_eq!(text(log(&[]).unwrap()).len(), 3);
+        assert!(text(log(&[("denials", "true")]).unwrap()).is_empty());
+        assert!(log(&[("denials", "true"), ("follow", "true")]).is_err());
         let last = text(log(&[("tailLines", "1")]).unwrap());
         assert!(last.len() == 1 && last[0].ends_with(b"c\n"));
         let none = text(streams.record("p", &parameters(&[("seconds", "0")])).unwrap());

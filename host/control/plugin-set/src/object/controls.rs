@@ -17,6 +17,11 @@ pub fn waiver(module: Digest, spec: &PluginSpec) -> String {
 
     let PluginSpec { config, limits, namespaces, namespace_selector, object_selector, .. } = spec;
     let mut tried = json!([code, config, limits, namespaces, namespace_selector, object_selector]);
+
+    // A spec without this field keeps the waiver that 0.4.0 gave it.
+    if let Some(exempt) = &spec.exempt_namespaces {
+        tried = json!([tried, exempt]);
+    }
     tried.sort_all_objects();
 
     format!("{:.16}", Digest::of(tried.to_string().as_bytes()).hex())

@@ -222,7 +222,7 @@ fn public_key(text: &str) -> Option<VerifyingKey> {
 }
 
 /// Whether `text` matches `pattern`, in which `*` matches any text.
-fn matches(pattern: &str, text: &str) -> bool {
+pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let Some(mut rest) = parts.next().and_then(|first| text.strip_prefix(first)) else { return false };
     let mut parts = parts.peekable();

@@ -77,7 +77,7 @@ struct Partition {
     groups: Vec<Option<usize>>,
     signatures: HashMap<Box<[Cell]>, usize>,
     /// By [`Reads::pod_key`].
-    entries: HashMap<String, Entry>,
+    entries: HashMap<Vec<u8>, Entry>,
     bytes: usize,
 }
 
@@ -113,7 +113,7 @@ impl Partition {
     }
 }
 
-fn size(key: &str, entry: &Entry) -> usize {
+fn size(key: &[u8], entry: &Entry) -> usize {
     ENTRY_BYTES + key.len() + entry.iter().map(Results::bytes).sum::<usize>()
 }
 
@@ -214,7 +214,7 @@ impl Cache {
     pub(super) fn look_up(
         &mut self,
         reads: &Reads,
-        pod_key: &str,
+        pod_key: &[u8],
         hook: Hook,
         rows: &[Slot],
     ) -> Result<Vec<Outcome>, Vec<Slot>> {

@@ -1,9 +1,9 @@
 //! A copy of the rows that a plugin has received, to find the nodes that a rule cannot tell apart.
 
-use super::reads::Path;
 use crate::class::bit;
 use crate::framework::Delta;
 use crate::table::Slot;
+use orlop_reuse::Paths;
 use std::collections::BTreeSet;
 
 // The numbers of `scheduler.wit`.
@@ -38,9 +38,9 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(paths: &BTreeSet<Path>) -> Self {
+    pub(super) fn new(paths: &Paths) -> Self {
         let mut selection = Self::default();
-        for path in paths {
+        for path in paths.to_list() {
             match path.as_slice() {
                 [name, key, ..] if name == "labels" => _ = selection.labels.insert(key.clone()),
                 [name, ..] if !name.is_empty() && (0..=LABELS + 4).any(|column| field(column) == name) => {

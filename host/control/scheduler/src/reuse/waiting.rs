@@ -16,7 +16,7 @@ struct Address {
     /// Keeps the pod's address in memory unique.
     pod: Weak<[u8]>,
     reads: Reads,
-    key: String,
+    key: Vec<u8>,
 }
 
 /// The addresses of waiting pods, so that a pod is not parsed for each event.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 /// The values of `--endpoint` and `--registry`. This is also the format of a project's `endpoints.yaml`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct EndpointFlags {
     pub endpoints: Vec<String>,

@@ -4,6 +4,7 @@ use super::language_of;
 use crate::interpreters::Language;
 use crate::sources::is_ignored;
 use encoding_rs::UTF_8;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -18,9 +19,7 @@ struct Candidate {
 /// Returns the Python and JavaScript files in a directory that use the SDK, directly or through a neighbor, and that no
 /// other file imports. Tests do not count.
 pub(crate) fn find(directory: &Path) -> Vec<String> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    let all: Vec<Candidate> = names.filter_map(|name| Candidate::read(directory, name)).collect();
+    let all = candidates(directory);
 
     let uses_sdk = |file: &Candidate| file.imports.iter().any(|module| module == SDK);
     let mut plugins: Vec<String> = all
@@ -31,6 +30,20 @@ pub(crate) fn find(directory: &Path) -> Vec<String> {
         .collect();
     plugins.sort();
     plugins
+}
+
+/// Returns the first names of the modules that the scripts of a directory import from other files.
+pub(crate) fn imported_modules(directory: &Path) -> BTreeSet<String> {
+    let of_others = |Candidate { name, imports }| {
+        imports.into_iter().filter(move |module: &String| module != first_name(&name))
+    };
+    candidates(directory).into_iter().flat_map(of_others).collect()
+}
+
+fn candidates(directory: &Path) -> Vec<Candidate> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter_map(|name| Candidate::read(directory, name)).collect()
 }
 
 /// Whether a script calls the SDK's `Plugin`.
@@ -73,7 +86,7 @@ impl Candidate {
 }
 
 /// Recognizes the names that pytest and JavaScript's test runners look for, and type declarations.
-pub(super) fn is_test(name: &str) -> bool {
+pub(crate) fn is_test(name: &str) -> bool {
     name.starts_with("test_")
         || name == "conftest.py"
         || ["_test.", ".test.", ".spec.", ".d."].iter().any(|part| name.contains(part))

@@ -12,6 +12,11 @@ const MAIN_FILES: [&str; 3] = ["plugin.py", "plugin.ts", "plugin.js"];
 /// The limit of a manifest.
 const MAX_NAME_LENGTH: usize = 63;
 
+/// Whether a directory has a file that stands for it.
+pub(crate) fn has_main_file(directory: &Path) -> bool {
+    MAIN_FILES.iter().any(|name| directory.join(name).is_file())
+}
+
 pub(super) fn file(path: &Path) -> Result<Project, ProjectError> {
     let directory = path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
     let name = path.file_name().and_then(|name| name.to_str());

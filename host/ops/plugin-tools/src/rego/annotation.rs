@@ -5,6 +5,7 @@
 
 use super::files::{Document, RegoFile};
 use super::schema::{self, SPECS};
+use super::settings::PolicySettings;
 use super::template::{self, Template};
 use super::{RegoError, constraint, program, source};
 use crate::head::lenient;
@@ -49,6 +50,8 @@ struct Settings {
     parameters: Map<String, Value>,
     #[serde(default)]
     annotations: BTreeMap<String, String>,
+    #[serde(default)]
+    policy: PolicySettings,
 }
 
 /// A template with its only constraint.
@@ -56,6 +59,7 @@ pub(super) struct Policy {
     pub(super) template: Template,
     /// Names the annotation in messages.
     pub(super) document: Document,
+    pub(super) settings: PolicySettings,
 }
 
 pub(super) fn read(files: &[RegoFile]) -> Result<Vec<Policy>, RegoError> {
@@ -111,7 +115,10 @@ fn read_annotation(file: &RegoFile, package: &Package) -> Result<Option<Document
         let is_policy = line < package.line && !package.is_library && found.is_none();
         if !is_policy {
             let settings = ["enforcement", "matchers", "operations", "parameters"];
-            if let Some(name) = settings.iter().find(|name| custom.contains_key(**name)) {
+            let misplaced = settings.into_iter().find(|name| custom.contains_key(*name));
+            // Other tools' annotations can use this key for a name.
+            let policy = custom.get("policy").is_some_and(Value::is_object).then_some("policy");
+            if let Some(name) = misplaced.or(policy) {
                 let reason =
                     format!("custom.{name} must be in the first annotation above a policy's `package`");
                 return Err(file.invalid(line, reason));
@@ -165,6 +172,7 @@ fn policy(file: &RegoFile, document: Document, libraries: &[&RegoFile]) -> Resul
     Ok(Policy {
         template: Template { kind: file.name.clone(), schema: Value::Null, synced, compiled },
         document,
+        settings: settings.policy,
     })
 }
 

@@ -5,7 +5,7 @@ use super::program::{self, Action, EnforcementPoint, Kinds, Program};
 use super::resources::{self, GroupResource, Resources};
 use super::schema::{self, SPECS};
 use super::template::{DEFAULT_OPERATIONS, Template};
-use super::{RegoError, annotation, constraint, source};
+use super::{RegoError, annotation, constraint, settings, source};
 use orlop_apimachinery::Gvk;
 use orlop_plugin::manifest::MAX_ITEMS;
 use orlop_plugin::manifest::admission::Filter;
@@ -137,7 +137,11 @@ impl Policies {
         }
 
         let mut templates: Vec<_> = templates.into_values().collect();
-        for annotation::Policy { template, document } in annotation::read(&sources.rego)? {
+        let annotated = annotation::read(&sources.rego)?;
+        let has_constraints = templates.iter().any(|template| !template.compiled.constraints.is_empty());
+        policies.program.policy = settings::merge(&annotated, has_constraints)?;
+
+        for annotation::Policy { template, document, .. } in annotated {
             for constraint in &template.compiled.constraints {
                 policies.check_kinds(&document, &constraint.criteria.kinds, &resources);
             }
@@ -234,7 +238,10 @@ fn unsupported(document: &Document) -> RegoError {
     document.invalid(match document.group() {
         "mutations.gatekeeper.sh" => "mutators are not supported; write a mutating plugin in another language",
         "externaldata.gatekeeper.sh" => "external data is not supported; plugins in other languages can call endpoints",
-        "expansion.gatekeeper.sh" => "expansion is not supported; constraints on pods apply when the pods are created",
+        "expansion.gatekeeper.sh" => {
+            "expansion is not supported; remove this object, because Orlop checks the templates of workloads against \
+             constraints on pods by itself"
+        }
         _ => {
             "expected a ConstraintTemplate, Constraint, Config, SyncSet or CustomResourceDefinition; check its apiVersion, \
              move the file to tests/, or list it under `ignore` in orlop-plugin.json"

@@ -90,6 +90,17 @@ Annotation:
     matchers: *match
     enforcement: {type: string, default: deny, enum: [deny, warn, dryrun]}
     operations: *operations
+    policy:
+      type: object
+      properties:
+        mode: {type: string, enum: [deny, warn]}
+        workloads: {type: string, enum: [warn, deny, ignore]}
+        existingViolations: {type: string, enum: [deny, allow]}
+        failurePolicy: {type: string, enum: [fail, ignore]}
+        namespaces: {type: array, items: *string}
+        exemptNamespaces: {type: array, items: *string}
+        namespaceSelector: *string
+        objectSelector: *string
     parameters: {type: object, default: {}, additionalProperties: {type: object, x-kubernetes-preserve-unknown-fields: true}}
     annotations: {type: object, additionalProperties: *string}
     labels: {type: object, additionalProperties: *string}

@@ -14,6 +14,7 @@ rules:
       - pluginrevisions.orlop.dev
       - pluginchunks.orlop.dev
       - pluginpolicies.orlop.dev
+      - policyexceptions.orlop.dev
       - schedulerprofiles.orlop.dev
     verbs: [create, patch]
   - apiGroups: [admissionregistration.k8s.io]
@@ -30,7 +31,7 @@ rules:
   - {apiGroups: [orlop.dev], resources: [plugins, plugins/status, pluginrevisions/status], verbs: [patch]}
   - {apiGroups: [orlop.dev], resources: [plugins/finalizers, pluginpolicies/status], verbs: [update]}
   - {apiGroups: [orlop.dev], resources: [pluginchunks], verbs: [get, list, create, patch, delete]}
-  - {apiGroups: [orlop.dev], resources: [pluginpolicies], verbs: [list, watch]}
+  - {apiGroups: [orlop.dev], resources: [pluginpolicies, policyexceptions], verbs: [list, watch]}
   - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [get, list, watch]}
   - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch]}

@@ -8,6 +8,7 @@ use crate::{Object, Operation, Reader, Resource, Result, misuse};
 use jiff::Timestamp;
 use orlop_sdk::admission::{Request, UserInfo};
 use orlop_sdk::apimachinery::Status;
+use orlop_sdk::apimachinery::status::Cause;
 use serde::Deserialize;
 use serde_json::json;
 use std::ops::Deref;
@@ -121,8 +122,13 @@ impl<C> Admission<C> {
                 Ok(Verdict { decision: Decision::Ask(serde_json::to_vec(&[query])?), warnings })
             }
             // A denial takes precedence over a later error, which the failure policy might ignore.
-            _ if !denials.is_empty() => {
-                let status = Status::forbidden(&request.gvr(), &request.name, &denials.join("; "));
+            outcome if !denials.is_empty() => {
+                let mut status = Status::forbidden(&request.gvr(), &request.name, &denials.join("; "));
+                // The host compares the causes with those of the stored object, so they must be complete.
+                if outcome.is_ok() {
+                    status.details.get_or_insert_default().causes =
+                        denials.into_iter().map(violation).collect();
+                }
                 Ok(Verdict { decision: Decision::Deny(status.to_json()), warnings })
             }
             Err(Interruption::Error(error)) => Err(error),
@@ -132,4 +138,8 @@ impl<C> Admission<C> {
             }
         }
     }
+}
+
+fn violation(message: String) -> Cause {
+    Cause { reason: "Violation".to_owned(), message, field: String::new() }
 }

@@ -63,9 +63,19 @@ impl Identity {
         sources
     }
 
-    /// Whether a revision differs from `failed` in more than its failure policy, so that it may work instead.
+    /// Whether a revision differs from `failed` in more than what is done with its results, so that it may work instead.
+    /// Otherwise requests that make a policy fail could return it to mode `Warn`.
     pub(super) fn can_replace(&self, number: u64, failed: &ActivePlugin, cx: &Context<'_>) -> bool {
-        let behaviour = |number| Some(PluginSpec { failure_policy: None, ..self.recorded_spec(number, cx)? });
+        let behaviour = |number| {
+            let spec = self.recorded_spec(number, cx)?;
+            Some(PluginSpec {
+                failure_policy: None,
+                mode: None,
+                workloads: None,
+                existing_violations: None,
+                ..spec
+            })
+        };
         let is_same = behaviour(number).is_some_and(|spec| Some(spec) == behaviour(failed.number()));
         number != failed.number() && !is_same
     }

@@ -4,6 +4,7 @@ use orlop_apimachinery::Object;
 use orlop_gateway::Endpoint;
 use orlop_plugin::Digest;
 use orlop_plugin::manifest::Permission;
+use orlop_plugin::manifest::policy::{ExistingViolations, Mode, Workloads};
 use orlop_plugin_api::{AuditSpec, RevisionSignature, Unchecked};
 use orlop_plugin_set::Facts;
 use orlop_plugin_set::object::{PluginSpec, Source};
@@ -52,6 +53,14 @@ pub(super) struct Content {
     #[serde(skip_serializing_if = "Option::is_none")]
     object_selector: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    mode: Option<Mode>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workloads: Option<Workloads>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    existing_violations: Option<ExistingViolations>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exempt_namespaces: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     signature: Option<Unchecked<RevisionSignature>>,
 }
 
@@ -90,6 +99,10 @@ impl Content {
             endpoints: (!spec.endpoints.is_empty()).then(|| spec.endpoints.clone()),
             namespace_selector: spec.namespace_selector.clone(),
             object_selector: spec.object_selector.clone(),
+            mode: spec.mode,
+            workloads: spec.workloads,
+            existing_violations: spec.existing_violations,
+            exempt_namespaces: spec.exempt_namespaces.clone(),
             signature: signature.map(Unchecked::Valid),
         }
     }
@@ -121,6 +134,10 @@ impl Content {
             endpoints: self.endpoints.unwrap_or_default(),
             namespace_selector: self.namespace_selector,
             object_selector: self.object_selector,
+            mode: self.mode,
+            workloads: self.workloads,
+            existing_violations: self.existing_violations,
+            exempt_namespaces: self.exempt_namespaces,
             ..PluginSpec::default()
         }
     }

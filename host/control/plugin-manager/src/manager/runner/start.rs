@@ -42,6 +42,8 @@ impl Runner<'_> {
         all.sort_unstable();
         let (admission, others) = all.split_at(all.partition_point(|(role, _)| *role != PreviousRole::Other));
         self.load(admission).await;
+        // This cannot fail, because the manager has the sender.
+        let _ = manager.startup.exceptions_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await;
         manager.publish();
         manager.startup.users_loaded.send_replace(true);
 

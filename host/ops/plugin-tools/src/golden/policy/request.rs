@@ -82,10 +82,11 @@ fn user(given: &GivenRequest) -> UserInfo {
     UserInfo { name: username, uid, groups, extra }
 }
 
-/// Whether a rule of the manifest matches the request.
+/// Whether a rule of the manifest matches the request, or the host may deny it for its pod template.
 pub(super) fn has_rule(manifest: &Manifest, request: &AdmissionRequest) -> bool {
     let AdmissionRequest { operation, gvr, subresource, namespace, .. } = request;
     manifest.admission.as_ref().is_some_and(|section| {
         section.rule_for(operation.as_str(), &gvr.group, &gvr.resource, subresource, namespace).is_some()
+            || section.policy.workloads == Some(orlop_plugin::manifest::policy::Workloads::Deny)
     })
 }

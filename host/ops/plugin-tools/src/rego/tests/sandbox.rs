@@ -1,6 +1,7 @@
 //! Tests of the interpreter. They share its native code through the plugin cache.
 
 mod one_file;
+mod reuse;
 
 use super::*;
 use crate::host::HOST;
@@ -80,6 +81,8 @@ fn decide(plugin: &Compiled, request: Request) -> Value {
     let verdict = slot.validate(&[request]).unwrap()[0].to_recorded();
     let mut status = verdict["status"].clone();
     status["warnings"] = verdict["warnings"].clone();
+    // The causes repeat the message, and have their own test.
+    status.as_object_mut().unwrap().remove("details");
     status
 }
 

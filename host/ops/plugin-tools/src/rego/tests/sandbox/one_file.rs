@@ -318,3 +318,27 @@ fn a_suite_finds_its_template_and_constraint_in_one_file() {
     assert_eq!(results[0].outcome, Outcome::Passed);
     assert!(results[0].has_violations);
 }
+
+#[test]
+fn the_settings_of_a_policy_apply_to_the_whole_plugin() {
+    let with_settings =
+        |settings: &str| POLICY.replace("#   matchers:", &format!("#   policy: {settings}\n#   matchers:"));
+    let warning = with_settings("{mode: warn, exemptNamespaces: [kube-*]}");
+    let declared = |text: &str| {
+        let manifest = sections::manifest(&module_of_file("a.rego", text).unwrap()).unwrap().unwrap();
+        serde_json::from_slice::<Value>(&manifest).unwrap()["admission"]["policy"].take()
+    };
+
+    assert_eq!(declared(POLICY), Value::Null);
+    assert_eq!(declared(&warning), yaml("{mode: Warn, exemptNamespaces: [kube-*]}"));
+    assert!(module(write(&[("a.rego", &warning), ("b.rego", &warning)]).path()).is_ok());
+
+    for (other, reason) in [
+        (("b.rego", POLICY), "the same as in a.rego"),
+        (("b.yaml", GATEKEEPER), "also apply to the Constraints"),
+        (("b.rego", with_settings("{mode: audit}").as_str()), "custom.policy.mode"),
+    ] {
+        let error = module(write(&[("a.rego", &warning), other]).path()).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+}
