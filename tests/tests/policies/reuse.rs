@@ -89,7 +89,8 @@ fn compare_with_calls(c: &Cluster, seed: u64) -> Result<()> {
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": pods });
         std::fs::write(c.dir().join("pods.json"), list.to_string())?;
 
-        let (reused, called) = (outcomes(c, TWINS[0])?, outcomes(c, TWINS[1])?);
+        let reused = outcomes(c, TWINS[0])?;
+        let called = outcomes(c, TWINS[1])?;
         for (reused, called) in [(reused.0, called.0), (reused.1, called.1)] {
             let difference = reused.lines().zip(called.lines()).find(|(reused, called)| reused != called);
             ensure!(reused == called, "seed {seed}, round {round}: {difference:#?}");
@@ -97,7 +98,8 @@ fn compare_with_calls(c: &Cluster, seed: u64) -> Result<()> {
         }
     }
 
-    let (reused, called) = (metric(c, CALLS, TWINS[0])?, metric(c, CALLS, TWINS[1])?);
+    let reused = metric(c, CALLS, TWINS[0])?;
+    let called = metric(c, CALLS, TWINS[1])?;
     ensure!(0.0 < reused && reused < called, "{reused} calls with reuse, and {called} without");
     Ok(())
 }

@@ -108,7 +108,7 @@ pub struct Denials(Mutex<State>);
 struct State {
     denied: u64,
     warned: u64,
-    /// Each with the object that is being attempted, whose name may be generated anew.
+    /// Each with the object that is being attempted, whose name may be generated again.
     recent: VecDeque<(String, Denial)>,
 }
 

@@ -201,7 +201,7 @@ fn properties(schema: &Value) -> Option<&Value> {
     schema.get("properties")
 }
 
-/// An invalid list of namespaces. Whoever wrote it must correct it.
+/// An invalid list of namespaces. Its author must correct it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     /// It has another type.
