@@ -21,8 +21,6 @@ _OPERATIONS: dict[int, Operation] = {1: "CREATE", 2: "UPDATE", 3: "DELETE", 4: "
 _MAX_WARNINGS = 16
 _MAX_WARNING_BYTES = 256
 
-_decode = json.JSONDecoder().raw_decode
-
 
 class User(NamedTuple):
     username: str
@@ -34,13 +32,12 @@ class User(NamedTuple):
 class AdmissionContext(Reader):
     """One request. It is allowed unless a handler calls `deny`."""
 
-    def __init__(self, access: Access, request: Any, attributes: Json, reads: RequestReads | None) -> None:
+    def __init__(self, access: Access, request: Any, reads: RequestReads | None) -> None:
         self.operation = _OPERATIONS[request.operation]
         self.subresource: str = request.subresource
 
         self._access = access
         self._request = request
-        self._attributes = attributes
         self._reads = reads
         self._denials: list[str] = []
         self._warnings: list[str] = []
@@ -77,6 +74,14 @@ class AdmissionContext(Reader):
     def old(self) -> Object | None:
         """The stored object, in an update or a deletion."""
         return self._parse("oldObject", self._request.old_object) if self._request.old_object else None
+
+    @cached_property
+    def _attributes(self) -> Json:
+        attributes: Json = json.loads(self._request.attributes)
+        return attributes
+
+    def _answers(self) -> list[Json]:
+        return self._attributes.get("answers") or []
 
     def _record(self, name: str) -> None:
         if self._reads:
@@ -115,15 +120,17 @@ class Rule(NamedTuple):
 
 def _has_resource(request: Any, resource: Resource) -> bool:
     # Until the host has found the resource of a kind, it sends the requests of the whole group.
-    if resource.plural == resource.kind != "*":
+    plural = resource.plural
+    if plural == resource.kind != "*":
         return bool(request.kind == resource.kind)
-    return resource.plural in ("*", request.resource)
+    return plural in ("*", request.resource)
 
 
 class Admission:
     def __init__(self, access: Access) -> None:
         self._access = access
         self.rules: list[Rule] = []
+        self._matched: dict[tuple[object, ...], list[Admit]] = {}
         self._state: State | None = None
         self._why_stateful = "it has no configuration yet"
         self._reads = RequestReads()
@@ -179,13 +186,12 @@ class Admission:
     def verdict(self, phase: str, request: Any) -> tuple[str, bytes | str, list[str]]:
         """Returns the case of the outcome, its value, and the warnings."""
         self._reads = RequestReads()
-        handlers = [rule.handler for rule in self.rules if rule.phase == phase and rule.matches(request)]
+        handlers = self._handlers(phase, request)
         if not handlers:
             return "allow", b"", []
 
-        attributes = _decode(request.attributes.decode())[0]
-        ctx = AdmissionContext(self._access, request, attributes, self._reads if self._state else None)
-        round = Round(attributes.get("answers") or [])
+        ctx = AdmissionContext(self._access, request, self._reads if self._state else None)
+        round = Round(ctx._answers)
         # A program without state cannot reach `random`.
         if not self._state:
             seed_random()
@@ -201,6 +207,13 @@ class Admission:
         if round.error:
             return "fail", round.error, []
         return "allow", ctx._patch, ctx._warnings
+
+    def _handlers(self, phase: str, request: Any) -> list[Admit]:
+        key = (phase, request.operation, request.group, request.resource, request.subresource, request.kind)
+        if (handlers := self._matched.get(key)) is None:
+            handlers = [rule.handler for rule in self.rules if rule.phase == phase and rule.matches(request)]
+            self._matched[key] = handlers
+        return handlers
 
     def _check_state(self) -> None:
         try:

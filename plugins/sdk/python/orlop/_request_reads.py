@@ -14,6 +14,7 @@ Tree = dict[Any, "Tree"]
 """The keys that were looked up in a value, or in the items of a list."""
 
 _WHOLE = object()
+_ABSENT = object()
 _get = dict.get
 
 
@@ -22,23 +23,29 @@ class Part(dict[str, Any]):
 
     _tree: Tree | None = None
 
-    def _look_up(self, key: Any) -> None:
+    def get(self, key: str, default: Any = None, /) -> Any:
         if (tree := self._tree) is None:
-            return
+            return _get(self, key, default)
 
-        if (below := tree.get(key)) is None:
-            below = tree[key] = {}
-        value = _get(self, key)
-        if type(value) is Part or type(value) is list:
+        below = tree.setdefault(key, {})
+        value = _get(self, key, _ABSENT)
+        if value is _ABSENT:
+            return default
+
+        if type(value) is Part:
+            if value._tree is None:
+                value._tree = below
+        elif type(value) is list:
             _attach(value, below)
+        return value
 
     def __getitem__(self, key: str) -> Any:
-        self._look_up(key)
-        return dict.__getitem__(self, key)
+        if (value := self.get(key, _ABSENT)) is _ABSENT:
+            raise KeyError(key)
+        return value
 
-    def __contains__(self, key: object) -> bool:
-        self._look_up(key)
-        return dict.__contains__(self, key)
+    def __contains__(self, key: Any) -> bool:
+        return self.get(key, _ABSENT) is not _ABSENT
 
     def __bool__(self) -> bool:
         return dict.__len__(self) > 0
@@ -49,13 +56,9 @@ class Part(dict[str, Any]):
             self._tree[key][_WHOLE] = {}
         dict.__setitem__(self, key, value)
 
-    def get(self, key: str, default: Any = None, /) -> Any:
-        self._look_up(key)
-        return _get(self, key, default)
-
     def setdefault(self, key: str, default: Any = None, /) -> Any:
-        self._look_up(key)
-        return dict.setdefault(self, key, default)
+        value = self.get(key, _ABSENT)
+        return dict.setdefault(self, key, default) if value is _ABSENT else value
 
 
 class Root(Part, Object):

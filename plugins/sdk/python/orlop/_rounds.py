@@ -19,7 +19,7 @@ class Round:
 
     current: ClassVar["Round | None"] = None
 
-    def __init__(self, answers: list[Json]) -> None:
+    def __init__(self, answers: Callable[[], list[Json]]) -> None:
         self._answers = answers
         self.query: Json | None = None
         self.error = ""
@@ -41,16 +41,17 @@ class Round:
         if self.query or self.error:
             raise Unwind
 
-        for position, answer in enumerate(self._answers):
+        answers = self._answers()
+        for position, answer in enumerate(answers):
             if answer["query"] != query:
                 continue
             if "https" in query:
-                del self._answers[position]
+                del answers[position]
             if "error" in answer:
                 raise QueryError(answer["error"])
             return answer["result"]
 
-        unused = (answer["query"]["https"] for answer in self._answers if "https" in answer["query"])
+        unused = (answer["query"]["https"] for answer in answers if "https" in answer["query"])
         if "https" in query and any(request["method"] not in ("GET", "HEAD") for request in unused):
             self.error = "the handler is not deterministic: it made a different request when it ran again"
         else:

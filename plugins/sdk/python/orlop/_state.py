@@ -33,8 +33,8 @@ from typing import Any, Generic
 # The functions of these modules have no state that a program could use, apart from clocks, which the host watches.
 _PURE_NAMES = """
     __future__ abc base64 binascii bisect builtins collections contextlib copy dataclasses datetime decimal enum fnmatch
-    functools hashlib hmac ipaddress itertools json logging math operator orlop posixpath re reprlib string textwrap
-    time types typing urllib zoneinfo
+    functools hashlib hmac ipaddress itertools json logging math md5 operator orlop posixpath re reprlib sha1 sha2
+    string textwrap time types typing urllib zoneinfo
 """
 _PURE_MODULES = frozenset(_PURE_NAMES.split())
 # The objects of these modules do not change.

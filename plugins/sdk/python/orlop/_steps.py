@@ -14,7 +14,7 @@ from ._values import to_json
 class Run(Round):
     def __init__(self, steps: Any) -> None:
         """`steps` is the module that is generated from `orlop:handler/steps`."""
-        super().__init__([])
+        super().__init__(list)
         seed_random()
         self._steps = steps
 
