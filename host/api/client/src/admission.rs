@@ -6,6 +6,7 @@
 //!
 //! Invariant: a request is never stored if a plugin denies it, or if a fail-closed plugin could not be called.
 
+use crate::RefreshError;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use orlop_apimachinery::{Gvk, Gvr, Object, Status, UserInfo};
@@ -171,6 +172,11 @@ pub trait Admission: Send + Sync + 'static {
 
     /// Waits until [`Self::policy_version`] includes `version`. Cancel-safe.
     async fn catch_up(&self, _version: PolicyVersion) {}
+
+    /// Waits until later calls see every earlier write to the objects that plugins get as their context. Cancel-safe.
+    async fn refresh_context(&self) -> Result<(), RefreshError> {
+        Ok(())
+    }
 
     /// Receives the API server's conversion, before the first request.
     fn set_conversion(&self, _conversion: Arc<dyn CustomConversion>) {}

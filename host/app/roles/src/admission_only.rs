@@ -43,6 +43,11 @@ impl Cluster {
     pub fn take_warnings(&self) -> Vec<String> {
         std::mem::take(&mut self.admission.warnings.lock())
     }
+
+    /// Returns the admission plugins.
+    pub fn plugins(&self) -> &dyn Admission {
+        &*self.admission.plugins
+    }
 }
 
 /// Starts a cluster, and stops it when `work` has ended.

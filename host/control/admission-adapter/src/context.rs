@@ -10,7 +10,9 @@ use futures::FutureExt;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::admission::AdmissionRequest;
 use orlop_client::informer::Subscription;
-use orlop_client::{ApiClient, ApiError, Cache, Caches, Confinement, DynamicApi, ListOptions, SharedCache};
+use orlop_client::{
+    ApiClient, ApiError, Cache, Caches, Confinement, DynamicApi, ListOptions, RefreshError, SharedCache,
+};
 use orlop_controller_manager::read_view::json_array;
 use orlop_plugin::PluginError;
 use orlop_plugin::manifest::admission::{ContextObject, Phase};
@@ -227,6 +229,23 @@ impl ContextSource {
                     Some((usage, watched.cache.subscribe(move |delta| counted.lock().observe(delta))));
             }
         }
+    }
+
+    /// Waits until the caches have every earlier write.
+    pub(super) async fn refresh(&self) -> Result<(), RefreshError> {
+        let since = Instant::now();
+        let caches: Vec<_> =
+            self.caches.lock().iter().map(|(gvr, it)| (gvr.clone(), Cache::clone(&it.cache))).collect();
+
+        for (gvr, cache) in caches {
+            // Lookups bypass the cache of a resource that is not served.
+            if let Err(error) = cache.refresh(since).await
+                && is_usable(&gvr, &cache)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Charges a write to its namespace's share of the lists that contain the object, or returns its denial.

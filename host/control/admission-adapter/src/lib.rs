@@ -54,10 +54,10 @@ use chain::Chain;
 use context::{ContextSource, Lists};
 use failure::Role;
 use orlop_apimachinery::{Gvr, Reason, Status};
-use orlop_client::ApiClient;
 use orlop_client::admission::{
     Admission, AdmissionRequest, CustomConversion, Grounds, Operation, PolicyVersion, Verdict,
 };
+use orlop_client::{ApiClient, RefreshError};
 use orlop_plugin::Runtime;
 use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin_set::policy::PluginPolicy;
@@ -352,6 +352,12 @@ impl Admission for PluginAdmission {
     async fn catch_up(&self, version: PolicyVersion) {
         // The sender lives as long as the manager, and the caller has a deadline.
         let _ = self.versions.clone().wait_for(|current| current.includes(version)).await;
+    }
+
+    async fn refresh_context(&self) -> Result<(), RefreshError> {
+        // Linking the chain starts the caches.
+        self.chain();
+        self.context.refresh().await
     }
 
     fn set_conversion(&self, conversion: Arc<dyn CustomConversion>) {

@@ -12,22 +12,20 @@ mod report;
 
 use crate::Environment;
 use crate::directory::PolicyObjects;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use definitions::Resources;
 use orlop_apimachinery::patch::{merge_diff, merge_patch};
 use orlop_apimachinery::{Gvr, Reason};
+use orlop_client::admission::Admission;
 use orlop_client::{ApiClient, ApiError, DynamicApi, Patch, WriteOptions};
 use orlop_plugin_tools::manifests::Document;
 use orlop_types::resources::{CUSTOM_RESOURCE_DEFINITIONS, NAMESPACES, SERVICE_ACCOUNTS};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 pub use report::{Finding, Outcome, Violation};
 
 const FIELD_MANAGER: &str = "orlop-check";
-/// Admission reads its caches, which follow a write within moments.
-const CACHE_DELAY: Duration = Duration::from_millis(25);
 
 /// An empty cluster.
 pub struct Cluster<'a> {
@@ -35,6 +33,8 @@ pub struct Cluster<'a> {
     pub user: &'a dyn ApiClient,
     /// A client whose requests bypass the admission plugins.
     pub setup: &'a dyn ApiClient,
+    /// The admission plugins.
+    pub plugins: &'a dyn Admission,
     /// Returns the warnings for `user` since the previous call.
     pub take_warnings: &'a (dyn Fn() -> Vec<String> + Sync),
 }
@@ -105,7 +105,7 @@ pub async fn run(
         if stage == Stage::Namespace {
             check.complete_namespaces(documents).await;
         }
-        tokio::time::sleep(CACHE_DELAY).await;
+        cluster.plugins.refresh_context().await.context("cannot show the objects to the policies")?;
     }
     Ok(findings.into_values().collect())
 }

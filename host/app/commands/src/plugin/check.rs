@@ -62,8 +62,12 @@ pub(super) fn run(args: &CheckArgs) -> Result<Verdict> {
 
     findings.extend(admission_only::run(async |cluster| {
         let take_warnings = || cluster.take_warnings();
-        let cluster =
-            check::Cluster { user: &*cluster.user, setup: &*cluster.setup, take_warnings: &take_warnings };
+        let cluster = check::Cluster {
+            user: &*cluster.user,
+            setup: &*cluster.setup,
+            plugins: cluster.plugins(),
+            take_warnings: &take_warnings,
+        };
         check::run(&environment(), &cluster, &policies, &documents, &args.namespace).await
     })?);
 
