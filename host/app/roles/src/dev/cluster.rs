@@ -196,7 +196,9 @@ fn api_options<'a>(
 
 pub(super) fn plugin_cache(session: &Session<'_>) -> PathBuf {
     // What must be compiled, such as a project's interpreter, is then compiled once for all builds, tests and clusters.
-    let compiles = !session.args.plugin.is_empty() || embedded::get().precompiled.is_none();
+    let compiles = !session.args.plugin.is_empty()
+        || embedded::get().precompiled.is_none()
+        || user_cache::plugins().is_some_and(|directory| directory.is_dir());
     let of_user = || if compiles { user_cache::usable_plugins() } else { None };
 
     session

@@ -46,8 +46,8 @@ pub struct DevArgs {
     /// Source file or directory of a plugin to load, and to reload on each save; may be repeated
     #[arg(long, value_name = "PATH")]
     pub(crate) plugin: Vec<PathBuf>,
-    /// Cache directory for compiled plugins, accessible only to you [default: ~/.cache/orlop/plugins with --plugin
-    /// or a binary from `cargo install`, otherwise DATA_DIR/plugin-cache]
+    /// Cache directory for compiled plugins, accessible only to you [default: ~/.cache/orlop/plugins if it exists,
+    /// with --plugin, or with a binary from `cargo install`; otherwise DATA_DIR/plugin-cache]
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin_cache: Option<PathBuf>,
     /// Filter for DATA_DIR/orlop.log, such as `info` or `info,orlop_scheduler=debug`
