@@ -248,6 +248,12 @@ fn history_is_intact(c: &Cluster) -> Result<()> {
 
 fn read_volume(c: &Cluster) -> Result<String> {
     c.apply(READER)?;
+
+    // The pod waits for the scheduling rules of the earlier release, and compiling their interpreter can take a minute.
+    within(Duration::from_mins(5), "the pod to be scheduled", || {
+        Ok((!c.jsonpath(&["-n", "kept", "pod/reader"], "{.spec.nodeName}")?.is_empty()).then_some(()))
+    })?;
+
     c.wait_for(&["-n", "kept", "pod/reader"], "{.status.phase}", "Succeeded")?;
     let log = c.kubectl(&["-n", "kept", "logs", "reader"])?;
     c.kubectl(&["-n", "kept", "delete", "pod/reader"]).map(|_| log)
