@@ -1,7 +1,7 @@
 //! The requests and commands of one user of a cluster.
 
 use crate::kubernetes::{JSON, Server, without_proxy};
-use crate::{Output, binary, capture, eventually, succeed};
+use crate::{Output, author, binary, capture, eventually, succeed};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -99,7 +99,8 @@ impl User {
 
     /// Runs `orlop plugin LINE`, which must exit with `code` and print `wanted`. Returns all its output.
     pub fn plugin(&self, line: &str, code: i32, wanted: &str) -> Result<String> {
-        let output = self.command(binary()?).arg("plugin").args(line.split(' ')).output()?;
+        let mut command = self.command(binary()?);
+        let output = author::configure(&mut command)?.arg("plugin").args(line.split(' ')).output()?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         ensure!(
             output.status.code() == Some(code) && text.contains(wanted),
