@@ -47,7 +47,7 @@ pub struct DevArgs {
     #[arg(long, value_name = "PATH")]
     pub(crate) plugin: Vec<PathBuf>,
     /// Cache directory for compiled plugins, accessible only to you [default: ~/.cache/orlop/plugins if it exists,
-    /// with --plugin, or with a binary from `cargo install`; otherwise DATA_DIR/plugin-cache]
+    /// otherwise DATA_DIR/plugin-cache. With --plugin or a binary from `cargo install`, the first is created]
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin_cache: Option<PathBuf>,
     /// Filter for DATA_DIR/orlop.log, such as `info` or `info,orlop_scheduler=debug`
