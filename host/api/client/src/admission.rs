@@ -135,13 +135,15 @@ pub struct PolicyVersion {
     pub plugins: u64,
     /// For the PluginPolicy.
     pub policy: u64,
+    /// For the PolicyExceptions.
+    pub exceptions: u64,
 }
 
 impl PolicyVersion {
     /// Whether it reflects every change that `other` does.
     #[must_use]
     pub const fn includes(self, other: Self) -> bool {
-        self.plugins >= other.plugins && self.policy >= other.policy
+        self.plugins >= other.plugins && self.policy >= other.policy && self.exceptions >= other.exceptions
     }
 }
 

@@ -1,13 +1,9 @@
 //! PolicyException, which is cluster-scoped.
 
-use orlop_apimachinery::Gvr;
 use orlop_types::meta::v1::{ObjectMeta, Time};
-use orlop_types::resources::ORLOP_GROUP;
+use orlop_types::resources::POLICY_EXCEPTIONS;
 use orlop_types::{kind, nullable};
 use serde::Deserialize;
-
-/// The resource of [`PolicyException`].
-pub static POLICY_EXCEPTIONS: Gvr = Gvr::new(ORLOP_GROUP, "v1", "policyexceptions");
 
 /// Exempts some objects from some admission plugins, until it expires.
 #[derive(Clone, Debug, PartialEq, Deserialize)]

@@ -24,7 +24,7 @@ mod tests;
 mod unchecked;
 
 pub use condition::{Condition, ConditionReason, ConditionType};
-pub use exception::{ExceptedObject, ExceptionSpec, POLICY_EXCEPTIONS, PolicyException};
+pub use exception::{ExceptedObject, ExceptionSpec, PolicyException};
 pub use plugin::Plugin;
 pub use policy::{PluginPolicy, PolicyStatus, ProfileRemark, RemarkReason, SchedulerProfile};
 pub use revision::{PluginChunk, PluginRevision, RevisionSignature, RevisionSpec, RevisionStatus};

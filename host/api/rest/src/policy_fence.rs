@@ -1,8 +1,8 @@
 //! Keeps the store from accepting a write that outdated admission plugins have admitted.
 //!
-//! A status update that reports a change of the admission plugins also writes a *fence*, a key without a value. Every other
-//! write is conditional on its master having seen those updates when admission began. If the condition fails, the master
-//! catches up and handles the request again.
+//! A status update that reports a change of the admission plugins also writes a *fence*, a key without a value. So does
+//! any write of a PolicyException. Every other write is conditional on its master having seen those changes when admission
+//! began. If the condition fails, the master catches up and handles the request again.
 
 use crate::hooks::{Reserved, TypeHooks};
 use crate::transaction::Claims;
@@ -15,6 +15,7 @@ use orlop_apimachinery::{Reason, Status};
 use orlop_client::admission::{PolicyVersion, is_of_plugins};
 use orlop_registry::Resource;
 use orlop_store::{Compare, Op, OpResult, Operand, Relation, Span, Txn, TxnResult};
+use orlop_types::resources::POLICY_EXCEPTIONS;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 const PLUGINS: Bytes = Bytes::from_static(b"/orlop/fence/plugins");
 const POLICY: Bytes = Bytes::from_static(b"/orlop/fence/policy");
+const EXCEPTIONS: Bytes = Bytes::from_static(b"/orlop/fence/exceptions");
 
 /// How long after its first refusal a write keeps trying.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -82,12 +84,17 @@ impl PolicyFence {
 
     /// Makes a transaction conditional on `version`. Returns whether its result needs [`Self::check`].
     pub(crate) fn guard(&self, target: &Target<'_>, version: PolicyVersion, txn: &mut Txn) -> bool {
+        if target.row.gvr == POLICY_EXCEPTIONS {
+            txn.success.push(Op::Put { key: EXCEPTIONS, value: Bytes::new() });
+        }
+
         // Until a starting master has a version, it admits only the requests that keep the cluster running.
         if is_of_plugins(&target.row.gvr) || self.admission.policy_version().is_none() {
             return false;
         }
 
-        for (key, seen) in [(PLUGINS, version.plugins), (POLICY, version.policy)] {
+        let fences = [(PLUGINS, version.plugins), (POLICY, version.policy), (EXCEPTIONS, version.exceptions)];
+        for (key, seen) in fences {
             txn.compares.push(Compare::Field {
                 span: Span::single(key.clone()),
                 relation: Relation::Less,
@@ -107,9 +114,10 @@ impl PolicyFence {
             return Ok(());
         }
 
+        let exceptions = mod_revision(result.results.pop());
         let policy = mod_revision(result.results.pop());
         let plugins = mod_revision(result.results.pop());
-        let required = PolicyVersion { plugins, policy };
+        let required = PolicyVersion { plugins, policy, exceptions };
         if version.includes(required) {
             return Ok(());
         }

@@ -80,6 +80,7 @@ resources! {
     NODE_GROUPS = "orlop.dev" "v1" "nodegroups",
     PLUGIN_CHUNKS = "orlop.dev" "v1" "pluginchunks",
     PLUGIN_POLICIES = "orlop.dev" "v1" "pluginpolicies",
+    POLICY_EXCEPTIONS = "orlop.dev" "v1" "policyexceptions",
     PLUGIN_REVISIONS = "orlop.dev" "v1" "pluginrevisions",
     PLUGINS = "orlop.dev" "v1" "plugins",
     QUEUE_USAGES = "orlop.dev" "v1" "queueusages",

@@ -3,8 +3,9 @@
 use crate::{Report, read};
 use jiff::{SignedDuration, Timestamp};
 use orlop_client::{DynamicApi, HttpsClient};
-use orlop_plugin_api::{POLICY_EXCEPTIONS, Plugin, PolicyException};
+use orlop_plugin_api::{Plugin, PolicyException};
 use orlop_types::prelude::*;
+use orlop_types::resources::POLICY_EXCEPTIONS;
 
 const NOTICE: SignedDuration = SignedDuration::from_hours(7 * 24);
 

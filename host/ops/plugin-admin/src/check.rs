@@ -224,8 +224,7 @@ fn body(document: &Document, namespace: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use orlop_plugin_api::POLICY_EXCEPTIONS;
-    use orlop_types::resources::{PLUGINS, PODS, VALIDATING_WEBHOOK_CONFIGURATIONS};
+    use orlop_types::resources::{PLUGINS, PODS, POLICY_EXCEPTIONS, VALIDATING_WEBHOOK_CONFIGURATIONS};
 
     #[test]
     fn objects_follow_those_that_admission_looks_up() {

@@ -75,7 +75,7 @@ async fn start_lagging() -> (Fixture, Arc<Lagging>) {
     activate(&f, 1).await;
 
     let revision = f.store.revision();
-    let version = PolicyVersion { plugins: revision, policy: revision };
+    let version = PolicyVersion { plugins: revision, policy: revision, exceptions: revision };
     let admission = Arc::new(Lagging(Arc::new(Mutex::new(State { version, ..State::default() }))));
     f.server.set_admission(admission.clone());
     (f, admission)
@@ -146,6 +146,35 @@ fn a_write_that_the_new_revision_allows_is_stored_and_charged_once() {
         stored["metadata"]["labels"] = json!({"a": "b"});
         f.put(&format!("{PODS}/a"), &stored).await.ok();
         assert_eq!(admission.0.lock().catch_ups, 2);
+    });
+}
+
+#[test]
+fn every_write_of_an_exception_makes_admission_catch_up() {
+    const EXCEPTIONS: &str = "/apis/orlop.dev/v1/policyexceptions";
+
+    run(async {
+        let (f, admission) = start_lagging().await;
+        let catch_ups = async |name: &str| {
+            f.post(PODS, &pod(name)).await.ok();
+            admission.0.lock().catch_ups
+        };
+        let spec = json!({"policies": ["door"], "namespaces": ["a"], "reason": "r", "expires": "2999-01-01T00:00:00Z"});
+        let path = format!("{EXCEPTIONS}/e");
+
+        f.post(EXCEPTIONS, &json!({"metadata": {"name": "e", "finalizers": ["a.b/c"]}, "spec": spec}))
+            .await
+            .ok();
+        assert_eq!(catch_ups("created").await, 1);
+
+        f.patch(&path, MERGE, &json!({"spec": {"namespaces": ["b"]}})).await.ok();
+        assert_eq!(catch_ups("changed").await, 2);
+
+        f.call(Caller::Admin, "DELETE", &path, &[], String::new()).await.ok();
+        assert_eq!(catch_ups("terminating").await, 3);
+
+        f.patch(&path, MERGE, &json!({"metadata": {"finalizers": null}})).await.ok();
+        assert_eq!(catch_ups("deleted").await, 4);
     });
 }
 

@@ -5,9 +5,9 @@
 use super::PluginManager;
 use jiff::Timestamp;
 use orlop_client::{ApiClient, Cache, Informer, ListOptions};
-use orlop_plugin_api::POLICY_EXCEPTIONS;
 use orlop_plugin_set::PluginSet;
 use orlop_plugin_set::exceptions::Exceptions;
+use orlop_types::resources::POLICY_EXCEPTIONS;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -59,12 +59,16 @@ impl PluginManager {
         }
 
         loop {
+            // The list is at least as new as this revision.
+            let revision = cache.resource_version();
             let now = Timestamp::now();
             let exceptions = Exceptions::new(&cache.list(), now);
             let remaining = exceptions.next_expiry().map(|expiry| now.duration_until(expiry).unsigned_abs());
             self.set_exceptions(exceptions);
+            self.versions.send_modify(|version| version.exceptions = revision);
 
             tokio::select! {
+                true = cache.moved_from(revision) => {}
                 () = changed.notified() => {}
                 () = sleep(remaining.unwrap_or_default().min(MAX_WAIT)), if remaining.is_some() => {}
             }

@@ -3,7 +3,7 @@
 use super::*;
 use jiff::{SignedDuration, Timestamp};
 use orlop_apimachinery::Status;
-use orlop_plugin_api::POLICY_EXCEPTIONS;
+use orlop_types::resources::POLICY_EXCEPTIONS;
 
 fn grant(api: &MemoryApi, duration: SignedDuration) {
     let expires = format!("{:.0}", Timestamp::now() + duration);
