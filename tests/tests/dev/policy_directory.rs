@@ -35,6 +35,15 @@ def check(widget, ctx):
         ctx.deny('the widget is too large')
 ";
 
+const ANNOUNCED: &str = "\
+from orlop import Plugin, kinds
+plugin = Plugin()
+@plugin.validate(kinds.Pod, reads=[kinds.ConfigMap])
+def check(pod, ctx):
+    for notice in ctx.list(kinds.ConfigMap):
+        ctx.deny(notice['data']['text'])
+";
+
 const EXCEPTION: &str = "\
 apiVersion: orlop.dev/v1
 kind: PolicyException
@@ -224,7 +233,8 @@ fn a_directory_of_policies_is_applied() -> Result<()> {
 }
 
 #[test]
-fn a_policy_has_its_configuration_beside_it_and_sees_pods_that_refer_to_the_cluster() -> Result<()> {
+fn a_policy_has_its_configuration_beside_it_and_sees_what_pods_refer_to() -> Result<()> {
+    const NOTICE: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: notice}, data: {text: closed}}";
     const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: test}, spec: {serviceAccountName: ci,
         priorityClassName: high, containers: [{name: main, image: nginx}]}}";
 
@@ -236,9 +246,10 @@ fn a_policy_has_its_configuration_beside_it_and_sees_pods_that_refer_to_the_clus
         path("policies/images.py"),
     )?;
     fs::write(path("policies/images.config.yaml"), "registries: [example.org]")?;
-    fs::write(path("pod.yaml"), POD)?;
+    fs::write(path("policies/announced.py"), ANNOUNCED)?;
+    fs::write(path("pod.yaml"), format!("{POD}\n---\n{NOTICE}"))?;
 
     let mut orlop = Command::new(binary()?);
-    let wanted = ["must be from one of: example.org (policy images)"];
+    let wanted = ["must be from one of: example.org (policy images)", "denied: closed (policy announced)"];
     run(orlop.current_dir(&directory), "check --policies policies pod.yaml", 1, &wanted).map(drop)
 }

@@ -1,5 +1,6 @@
 //! The result for one object, from the API server's response.
 
+use orlop_apimachinery::Status;
 use orlop_client::ApiError;
 use orlop_plugin_tools::manifests::Document;
 use serde::Serialize;
@@ -23,6 +24,17 @@ pub struct Violation {
     /// Absent if the message comes from the API server or a built-in plugin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
+}
+
+impl Violation {
+    /// Parses one message, to which the API server may have appended the name of a policy.
+    fn new(text: &str) -> Self {
+        let named = text.strip_suffix(')').and_then(|text| text.rsplit_once(POLICY));
+        match named.filter(|(_, policy)| !policy.contains(' ')) {
+            Some((message, policy)) => Self { message: message.to_owned(), policy: Some(policy.to_owned()) },
+            None => Self { message: text.to_owned(), policy: None },
+        }
+    }
 }
 
 /// The result for an object, or for a file that cannot be read.
@@ -75,17 +87,17 @@ impl Finding {
         let (outcome, violations) = match result {
             Ok(()) => (Outcome::Allowed, Vec::new()),
             Err(ApiError::Status(status)) => {
-                let violations = split(without_object(&status.message));
+                let violations = violations(&status);
                 let is_denied =
                     matches!(status.code, 400 | 403 | 422) || violations.iter().any(|it| it.policy.is_some());
                 (if is_denied { Outcome::Denied } else { Outcome::Unchecked }, violations)
             }
-            Err(error) => (Outcome::Unchecked, split(&error.to_string())),
+            Err(error) => (Outcome::Unchecked, vec![Violation::new(&error.to_string())]),
         };
 
         // A request that is admitted again repeats its warnings.
         let mut distinct = Vec::new();
-        for warning in warnings.iter().flat_map(|warning| split(warning)) {
+        for warning in warnings.iter().map(|warning| Violation::new(warning)) {
             if !distinct.contains(&warning) {
                 distinct.push(warning);
             }
@@ -108,42 +120,39 @@ fn without_object(message: &str) -> &str {
     }
 }
 
-/// Splits `a (policy p); b (policy q)`. A message may have semicolons and parentheses of its own.
-fn split(message: &str) -> Vec<Violation> {
-    let mut violations = Vec::new();
-    let mut pending: Vec<&str> = Vec::new();
-    for part in message.split("; ") {
-        let named = part.strip_suffix(')').and_then(|part| part.rsplit_once(POLICY));
-        let Some((text, policy)) = named.filter(|(_, policy)| !policy.contains(' ')) else {
-            pending.push(part);
-            continue;
-        };
+/// A denial by policies has a cause for each violation. Any other status is one violation.
+fn violations(status: &Status) -> Vec<Violation> {
+    let causes = status.details.iter().flat_map(|details| &details.causes);
+    let listed = Vec::from_iter(causes.map(|cause| match cause.field.as_str() {
+        "" => Violation::new(&cause.message),
+        field => Violation::new(&format!("{field}: {}", cause.message)),
+    }));
 
-        pending.push(text);
-        let message = std::mem::take(&mut pending).join("; ");
-        violations.push(Violation { message, policy: Some(policy.to_owned()) });
+    if listed.iter().any(|violation| violation.policy.is_some()) {
+        return listed;
     }
-
-    if !pending.is_empty() {
-        violations.push(Violation { message: pending.join("; "), policy: None });
-    }
-    violations
+    vec![Violation::new(without_object(&status.message))]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
-    fn a_denial_is_split_into_the_violations_of_its_policies() {
-        let message = r#"pods "x" is forbidden: no; never (see docs) (policy a); an owner is required (policy b); rest"#;
+    fn each_cause_of_a_denial_is_a_violation_of_the_policy_that_it_ends_with() {
+        let causes = json!([
+            {"message": "the label x (policy b); is wrong (policy a)"},
+            {"message": "is required (policy b)", "field": "spec.owner"},
+        ]);
+        let status = json!({"message": "…", "details": {"causes": causes}});
 
-        let violations = split(without_object(message));
+        let violations = violations(&serde_json::from_value(status).unwrap());
 
         let found: Vec<_> = violations.iter().map(|it| (it.message.as_str(), it.policy.as_deref())).collect();
         assert_eq!(
             found,
-            [("no; never (see docs)", Some("a")), ("an owner is required", Some("b")), ("rest", None)]
+            [("the label x (policy b); is wrong", Some("a")), ("spec.owner: is required", Some("b"))]
         );
     }
 
