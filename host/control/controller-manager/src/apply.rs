@@ -309,7 +309,12 @@ impl Applier {
             return Err(Status::bad_request(message).into());
         }
 
-        let going: Vec<_> = list.items.iter().filter(|o| !o.is_being_deleted()).collect();
+        // Another deletion can remove the garbage collector's finalizers from a terminating object.
+        let awaits_collector = |o: &Object| {
+            o.meta().finalizers.iter().any(|it| matches!(&**it, "foregroundDeletion" | "orphan"))
+        };
+        let going: Vec<_> =
+            list.items.iter().filter(|o| !o.is_being_deleted() || awaits_collector(o)).collect();
         let mut done = Vec::with_capacity(going.len());
         for batch in going.chunks(MAX_CONCURRENT_WRITES) {
             if self.tenure.stopped.is_cancelled() {

@@ -56,6 +56,14 @@ struct Left {
     metadata: Meta,
 }
 
+impl Left {
+    /// A deletion in the background also removes the garbage collector's finalizers from a terminating object.
+    fn needs_deletion(&self) -> bool {
+        let is_of_collector = |finalizer: &String| matches!(&**finalizer, "foregroundDeletion" | "orphan");
+        !self.metadata.is_being_deleted() || self.metadata.finalizers.iter().any(is_of_collector)
+    }
+}
+
 impl Content {
     fn group(&self) -> &str {
         self.api_version.split_once('/').map_or("", |(group, _)| group)
@@ -110,7 +118,7 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let pods_left = content.iter().any(|c| c.resource == "pods" && c.group().is_empty());
     let mut deleted = false;
     for c in content.iter().filter(|c| !pods_left || (c.resource == "pods" && c.group().is_empty())) {
-        if c.items.iter().any(|i| !i.metadata.is_being_deleted()) {
+        if c.items.iter().any(Left::needs_deletion) {
             let mut write = Write::delete_collection(&c.api_version, &c.resource, &item.key.name);
             write.propagation = "Background";
             plan.writes.push(write.ignoring("NotFound").ignoring("MethodNotAllowed"));
