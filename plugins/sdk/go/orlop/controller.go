@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 )
@@ -115,9 +116,10 @@ func Timer(handler func(*Context) error, name string, interval time.Duration) *T
 
 // decoding adapts a typed handler to the JSON of an object.
 func decoding[C, T any](handler func(C, T) error) func(C, []byte) error {
+	fields := shapeOf(reflect.TypeFor[T]())
 	return func(ctx C, data []byte) error {
 		var obj T
-		if err := decode(data, &obj); err != nil {
+		if err := decode(fields.prune(data), &obj); err != nil {
 			return fmt.Errorf("cannot decode the object: %w", err)
 		}
 		return handler(ctx, obj)
