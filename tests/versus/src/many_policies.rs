@@ -13,6 +13,7 @@ use crate::{kubernetes, objects, orlop, wait};
 use anyhow::{Context, Result, ensure};
 use policies::Policies;
 use serde_json::json;
+use std::fs;
 use std::path::{PathBuf, absolute};
 
 const NAMESPACE: &str = "work";
@@ -80,6 +81,10 @@ async fn measure(args: &Args, policies: &Policies, system: System) -> Result<Str
             wait::retry("a policy to take effect", async || probe(client, variant, number).await).await?;
         }
 
+        if system == System::Orlop {
+            wait::until("the first backup", async || Ok(has_backup(host))).await?;
+        }
+
         client.open_connections(CONNECTIONS).await?;
         cluster.measure(client.send_all(&pods, CONNECTIONS)).await
     };
@@ -101,6 +106,12 @@ async fn start(args: &Args, system: System) -> Result<Cluster> {
             kubernetes::start(host, binaries).await
         }
     }
+}
+
+/// A master backs itself up soon after its start, and then only twice a day. That must not count as the cost of pods.
+fn has_backup(host: &Host) -> bool {
+    let mut files = fs::read_dir(host.directory().join("data/backups")).into_iter().flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|extension| extension == "zst"))
 }
 
 /// Fails unless one policy denies or changes a pod.

@@ -15,7 +15,6 @@ use tempfile::TempDir;
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 /// The sources have it in place of a policy's number.
 const PLACEHOLDER: &str = "NUMBER";
-const GO_MODULE: &str = "banned/target/orlop/banned.wasm";
 
 pub(super) struct Policies {
     pub(super) variant: Variant,
@@ -25,7 +24,8 @@ pub(super) struct Policies {
 }
 
 impl Policies {
-    /// Writes the source files. It builds one, so that its interpreter is in the user's cache.
+    /// Writes the source files. It builds the first one, so that its interpreter is in the user's cache, and every
+    /// Go project.
     pub(super) fn build(variant: Variant, count: usize, binary: &Path) -> Result<Self> {
         let count = match variant {
             Variant::None | Variant::LargePodNone => 0,
@@ -33,20 +33,30 @@ impl Policies {
             _ => count,
         };
         let policies = Self { variant, count, binary: binary.to_owned(), directory: tempfile::tempdir()? };
-        let directory = policies.directory.path();
+        let Some((extension, source)) = source(variant) else { return Ok(policies) };
 
-        if variant == Variant::Go {
-            process::output(policies.command().args(["new", "banned", "--lang=go", "--kind=admission"]))?;
-            fs::write(directory.join("banned/plugin.go"), include_str!("validate.go"))?;
-            process::output(policies.command().args(["build", "banned"]))?;
-        } else if let Some((extension, source)) = source(variant) {
-            for number in 0..count {
-                let source = source.replace(PLACEHOLDER, &number.to_string());
-                fs::write(directory.join(format!("p{number}.{extension}")), source)?;
+        for number in 0..count {
+            let name = format!("p{number}");
+            let mut file = policies.directory.path().join(format!("{name}.{extension}"));
+            if variant == Variant::Go {
+                process::output(policies.command().args(["new", &name, "--lang=go", "--kind=admission"]))?;
+                file = policies.directory.path().join(name).join("plugin.go");
             }
-            process::output(policies.command().args(["build", &format!("p0.{extension}")]))?;
+            fs::write(file, source.replace(PLACEHOLDER, &number.to_string()))?;
+
+            if number == 0 || variant == Variant::Go {
+                process::output(policies.command().args(["build", &policies.path(number)]))?;
+            }
         }
         Ok(policies)
+    }
+
+    /// Returns a policy's file or project.
+    fn path(&self, number: usize) -> String {
+        match source(self.variant) {
+            Some((extension, _)) if self.variant != Variant::Go => format!("p{number}.{extension}"),
+            _ => format!("p{number}"),
+        }
     }
 
     /// Unlike [`orlop::plugin`], it has the user's caches and no time limit.
@@ -87,13 +97,7 @@ impl Policies {
         let mut command = self.command();
         command.env("KUBECONFIG", host.join("data/admin.kubeconfig"));
         command.env("ORLOP_CONFIG", host.join(orlop::CONFIG));
-        command.args(["apply", "--grant", &format!("--name=p{number}")]);
-
-        match source(self.variant) {
-            Some((extension, _)) => command.arg(format!("p{number}.{extension}")),
-            None => command.args([GO_MODULE, &format!(r#"--config={{"banned": "banned-{number}"}}"#)]),
-        };
-        process::output(&mut command).map(drop)
+        process::output(command.args(["apply", "--grant", &self.path(number)])).map(drop)
     }
 
     async fn install_cel(&self, client: &Client, number: usize) -> Result<()> {
@@ -127,7 +131,7 @@ impl Policies {
     }
 }
 
-/// Returns the extension and the text, if each policy is a source file. Go has one module, which each policy configures.
+/// Returns the extension and the text of the policies, if they are plugins.
 const fn source(variant: Variant) -> Option<(&'static str, &'static str)> {
     match variant {
         Variant::SharedImage | Variant::OwnImage => Some(("py", include_str!("validate.py"))),
@@ -136,6 +140,7 @@ const fn source(variant: Variant) -> Option<(&'static str, &'static str)> {
         Variant::Lookup => Some(("py", include_str!("lookup.py"))),
         Variant::Typescript => Some(("ts", include_str!("validate.ts"))),
         Variant::Rego => Some(("rego", include_str!("validate.rego"))),
-        Variant::None | Variant::LargePodNone | Variant::Cel | Variant::Go => None,
+        Variant::Go => Some(("go", include_str!("validate.go"))),
+        Variant::None | Variant::LargePodNone | Variant::Cel => None,
     }
 }

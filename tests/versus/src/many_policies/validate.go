@@ -8,10 +8,6 @@ import (
 	"orlop.dev/sdk/orlop"
 )
 
-type Settings struct {
-	Banned string `json:"banned"`
-}
-
 type Pod struct {
 	orlop.Header
 	Spec struct {
@@ -21,8 +17,6 @@ type Pod struct {
 	} `json:"spec"`
 }
 
-var config = orlop.Config(Settings{Banned: "banned"})
-
 func init() {
 	orlop.Validate(check, kinds.Pod).Operations(orlop.Create)
 }
@@ -30,12 +24,12 @@ func init() {
 func main() {}
 
 func check(ctx *orlop.AdmissionContext, pod *Pod) error {
-	_, isBanned := pod.Labels[config.Banned]
+	_, isBanned := pod.Labels["banned-NUMBER"]
 	for _, container := range pod.Spec.Containers {
-		isBanned = isBanned || strings.HasPrefix(container.Image, config.Banned+"/")
+		isBanned = isBanned || strings.HasPrefix(container.Image, "banned-NUMBER/")
 	}
 	if isBanned {
-		ctx.Deny("%s is not allowed", config.Banned)
+		ctx.Deny("banned-NUMBER is not allowed")
 	}
 	return nil
 }
