@@ -69,6 +69,8 @@ fn the_host_does_the_common_work_of_policies() -> Result<()> {
     add_namespace(&c, "shop")?;
 
     old_objects_stay_manageable(&c)?;
+    a_worse_violation_is_not_an_old_one(&c)?;
+    a_blocked_deletion_does_not_keep_its_namespace(&c)?;
     a_denial_names_each_policy(&c)?;
     templates_are_checked_as_their_pods_will_be(&c)?;
     the_source_declares_a_scope_and_the_spec_replaces_it(&c)
@@ -95,6 +97,37 @@ fn old_objects_stay_manageable(c: &Cluster) -> Result<()> {
     let defaults = c.jsonpath(&["-n", "old", "pods", "new", "web"], "{.items[*].spec.hostUsers}")?;
     ensure!(defaults == "true", "only the new pod should have the default: {defaults}");
     Ok(())
+}
+
+fn a_worse_violation_is_not_an_old_one(c: &Cluster) -> Result<()> {
+    let patch = |json: &str| format!("-n sized patch deployment big --type=merge -p {json}");
+    add_namespace(c, "sized")?;
+    expect(c, "-n sized create deployment big --image=web --replicas=2", true, "")?;
+    expect(c, &patch(r#"{"metadata":{"finalizers":["example.org/keep"]}}"#), true, "")?;
+
+    // The message is the same for any number.
+    fs::write(c.dir().join("replicas.rego"), fixture("replicas.rego")?)?;
+    plugin(c, "apply --grant --namespaces=sized --existing-violations=allow replicas.rego")?;
+    expect(c, "-n sized label deployment big a=1", true, "")?;
+    expect(c, &patch("{}"), true, "")?;
+    expect(c, &patch(r#"{"spec":{"replicas":500}}"#), false, "too many replicas, and this update changes")?;
+    expect(c, &patch(r#"{"metadata":{"finalizers":null}}"#), true, "")?;
+    plugin(c, "delete replicas")?;
+
+    install(c, "owned", &fixture("owned.py")?, &["--namespaces=sized", "--existing-violations=allow"])?;
+    expect(c, "-n sized scale deployment big --replicas=0", true, "")
+}
+
+fn a_blocked_deletion_does_not_keep_its_namespace(c: &Cluster) -> Result<()> {
+    add_namespace(c, "frozen")?;
+    expect(c, "-n frozen create configmap kept", true, "")?;
+    let source = policy("", "True", "it is frozen")
+        .replace("Pod, operations=['CREATE']", "ConfigMap, operations=['UPDATE']");
+    install(c, "frozen", &source, &["--namespaces=frozen"])?;
+
+    // The garbage collector may not remove its finalizer.
+    expect(c, "-n frozen delete configmap kept --cascade=foreground --wait=false", true, "")?;
+    expect(c, "delete namespace frozen --timeout=120s", true, "")
 }
 
 fn a_denial_names_each_policy(c: &Cluster) -> Result<()> {
@@ -134,6 +167,15 @@ fn templates_are_checked_as_their_pods_will_be(c: &Cluster) -> Result<()> {
 
     plugin(c, "apply --grant --existing-violations=allow owner.py")?;
     expect(c, "-n shop set image deployment/web web=web:2", true, &format!("Warning: {violation}"))?;
+
+    let owner =
+        r#"{"apiVersion":"example.org/v1","kind":"Deployment","name":"x","uid":"1","controller":true}"#;
+    let pod = r#"{"metadata":{"labels":{"a":"b"}},"spec":{"containers":[{"name":"web","image":"web"}]}}"#;
+    let owned = c.try_apply(&format!(
+        "---\n{{apiVersion: apps/v1, kind: ReplicaSet, metadata: {{name: x, namespace: shop, ownerReferences: [{owner}]}},
+        spec: {{selector: {{matchLabels: {{a: b}}}}, template: {pod}}}}}"
+    ))?;
+    ensure!(owned.stderr.contains(violation), "no policy has checked the template in that owner: {owned:?}");
 
     let of_job = policy("", "'batch.kubernetes.io/job-name' not in pod.labels", "it belongs to no Job");
     install(c, "jobs-only", &of_job, &["--namespaces=batch", "--workloads=deny"])?;

@@ -128,8 +128,9 @@ fn install_alone(c: &Cluster, name: &str, source: &str) -> Result<()> {
 }
 
 fn other_fields_cost_no_call_and_one_client_needs_one_instance(c: &Cluster) -> Result<()> {
-    let top = "import re\nBANNED = {'a': [re.compile('x')]}";
-    install_alone(c, "small", &policy(top, "BANNED['a'][0].match(pod.labels.get('team', ''))", "no"))?;
+    let top = "import hashlib, re\nBANNED = {'a': [re.compile('x')]}";
+    let condition = "BANNED['a'][0].match(hashlib.sha256(pod.labels.get('team', '').encode()).hexdigest())";
+    install_alone(c, "small", &policy(top, condition, "no"))?;
     let calls = calls_for_pods(c, "small", 30)?;
     ensure!(calls <= 1.0, "30 pods with the same label have cost {calls} calls");
     let one = metric(c, "orlop_plugin_memory_bytes", "small")?;

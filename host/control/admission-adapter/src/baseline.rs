@@ -11,13 +11,14 @@ use super::decision::Decision;
 use super::finalizers::{self, finalizers, without_items};
 use super::{audit, violations, wire};
 use bytes::Bytes;
-use orlop_apimachinery::{Object, Status};
+use orlop_apimachinery::{Gvk, Object, Status};
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::PluginError;
 use orlop_plugin::admission::{Message, Outcome, Request, Verdict};
 use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin::manifest::policy::ExistingViolations;
 use orlop_queries::Query;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -132,7 +133,7 @@ impl<'a> Baseline<'a> {
         let allows_existing = self.allows_existing && phase == Phase::Validate;
         let is_among = |other: &Status| violations::includes(other, denial);
         let is_existing = allows_existing && is_among(&unchanged) && is_among(&audited)
-            || self.is_removal && *denial == unchanged;
+            || self.is_removal && violations::visible(denial) == violations::visible(&unchanged);
         if is_existing {
             return (!self.is_removal || !self.hides_finalizer_rule(ask)).then(|| Outcome::Allow(Vec::new()));
         }
@@ -147,15 +148,28 @@ impl<'a> Baseline<'a> {
     fn audit(&self, phase: Phase) -> Option<AdmissionRequest> {
         let creation = AdmissionRequest {
             operation: Operation::Create,
+            gvk: self.stored_kind()?,
             subresource: String::new(),
             old_object: None,
             user: audit::requester(),
             options: json!({}),
             ..self.unchanged()
         };
+        self.link.wants(phase, &creation).then_some(creation)
+    }
 
-        // A Scale is not an object that could be created.
-        (self.request.subresource != "scale" && self.link.wants(phase, &creation)).then_some(creation)
+    /// Orlop's API server shows the parent of a Scale. Another one shows the Scale itself, which cannot be created.
+    fn stored_kind(&self) -> Option<Gvk> {
+        #[derive(Deserialize)]
+        struct TypeMeta {
+            kind: String,
+        }
+
+        if self.request.subresource != "scale" {
+            return Some(self.request.gvk.clone());
+        }
+        let TypeMeta { kind } = TypeMeta::deserialize(&self.stored).ok()?;
+        (kind != "Scale").then(|| Gvk::from_api_version(&self.request.gvr.api_version(), &kind))
     }
 
     /// A plugin that stops at the first violation may not have reached its rule about finalizers. It gets further with
@@ -169,9 +183,12 @@ impl<'a> Baseline<'a> {
             ..self.request.clone()
         };
 
-        let Some(Outcome::Deny(denial)) = ask(&removal) else { return false };
+        let denial @ Some(Outcome::Deny(_)) = ask(&removal) else { return false };
         let unchanged = ask(&AdmissionRequest { object: Some(stored), ..removal });
-        !matches!(unchanged, Some(Outcome::Deny(other)) if other == denial)
+
+        let [denial, unchanged] =
+            [denial, unchanged].map(|it| self.denial(it).as_ref().map(violations::visible));
+        denial.is_none() || denial != unchanged
     }
 
     /// Such a patch would make the update invalid if the field is immutable.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 /// The reason of the causes in which a plugin lists its violations.
 const VIOLATION: &str = "Violation";
+const CHANGED: &str = ", and this update changes fields on which that old violation may depend";
 /// The limits for each policy.
 const MAX_WARNINGS: usize = 16;
 const MAX_WARNING_BYTES: usize = 1024;
@@ -39,15 +40,37 @@ pub(super) fn explanation<'s>(request: &AdmissionRequest, status: &'s Status) ->
     status.message.strip_prefix(&subject).unwrap_or(&status.message)
 }
 
-fn listed(status: &Status) -> Vec<&str> {
+/// Two violations are the same if both members of their causes are. The client sees only the message.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Violation<'s> {
+    message: &'s str,
+    field: &'s str,
+}
+
+fn listed(status: &Status) -> Vec<Violation<'_>> {
     let causes = status.details.iter().flat_map(|details| &details.causes);
-    causes.filter(|cause| cause.reason == VIOLATION).map(|cause| cause.message.as_str()).collect()
+    let causes = causes.filter(|cause| cause.reason == VIOLATION);
+    causes.map(|cause| Violation { message: &cause.message, field: &cause.field }).collect()
+}
+
+fn messages<'s>(violations: &[Violation<'s>]) -> Vec<&'s str> {
+    violations.iter().map(|violation| violation.message).collect()
+}
+
+/// Returns a denial as its client would see it.
+pub(super) fn visible(status: &Status) -> Status {
+    let mut status = status.clone();
+    let causes = status.details.iter_mut().flat_map(|details| &mut details.causes);
+    for cause in causes.filter(|cause| cause.reason == VIOLATION) {
+        cause.field.clear();
+    }
+    status
 }
 
 /// Returns the violations in a denial. A plugin that does not list them has one.
 pub(super) fn list<'s>(request: &AdmissionRequest, status: &'s Status) -> Vec<&'s str> {
     let listed = listed(status);
-    if listed.is_empty() { vec![explanation(request, status)] } else { listed }
+    if listed.is_empty() { vec![explanation(request, status)] } else { messages(&listed) }
 }
 
 /// Whether the denial `old` has all violations of `new`. Only a list can show that, and an SDK omits a list that is
@@ -57,7 +80,7 @@ pub(super) fn includes(old: &Status, new: &Status) -> bool {
     !violations.is_empty() && are_among(&violations, &listed(old))
 }
 
-/// Returns the denial `new` without the violations that all of `old` have, unless that leaves all or none of them.
+/// Returns the denial `new` without the violations that all of `old` have, unless that leaves none, or changes nothing.
 pub(super) fn without_existing(
     request: &AdmissionRequest,
     new: &Status,
@@ -74,11 +97,19 @@ pub(super) fn without_existing(
         false
     });
 
-    (!added.is_empty() && added.len() < all.len()).then(|| denial(request, "", &added))
+    // What remains of `known` has a message of `added` only with another `field`.
+    let explain = |violation: &Violation<'_>| {
+        let is_changed = known.iter().all(|list| messages(list).contains(&violation.message));
+        format!("{}{}", violation.message, if is_changed { CHANGED } else { "" })
+    };
+    let explained = Vec::from_iter(added.iter().map(explain));
+
+    let explained = Vec::from_iter(explained.iter().map(String::as_str));
+    (!added.is_empty() && explained != messages(&all)).then(|| denial(request, "", &explained))
 }
 
 /// Whether each violation in `new` is in `old`, and at least as often.
-fn are_among(new: &[&str], old: &[&str]) -> bool {
+fn are_among<T: Copy + Ord>(new: &[T], old: &[T]) -> bool {
     let mut new = new.to_vec();
     let mut old = old.to_vec();
     new.sort_unstable();
@@ -125,8 +156,7 @@ impl Finding {
 
     /// kubectl shows only the causes of a status with the reason `Invalid`, so they name the policy too.
     fn causes(&self, request: &AdmissionRequest) -> Vec<Cause> {
-        let mut causes =
-            self.status.details.as_ref().map(|details| details.causes.clone()).unwrap_or_default();
+        let mut causes = visible(&self.status).details.map(|details| details.causes).unwrap_or_default();
         if causes.is_empty() {
             causes.push(cause(cut(explanation(request, &self.status), MAX_MESSAGE_BYTES).to_owned()));
         }

@@ -61,8 +61,9 @@ struct Metadata {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct Owner {
+    api_version: String,
     kind: String,
     controller: bool,
 }
@@ -220,8 +221,11 @@ impl PluginAdmission {
         let metadata = Header::deserialize(object).unwrap_or_default().metadata;
 
         // Their templates were checked in the owner, and a denial here would reach no user.
-        let is_derived =
-            |owner: &Owner| owner.controller && ["Deployment", "CronJob"].contains(&&*owner.kind);
+        let is_derived = |owner: &Owner| {
+            let kinds = (&*owner.api_version, &*owner.kind, workload.resource);
+            owner.controller
+                && matches!(kinds, ("apps/v1", "Deployment", "replicasets") | ("batch/v1", "CronJob", "jobs"))
+        };
         let old_spec = request.old_object.as_ref().map(|old| old.value_at(SPEC));
         let old_template = old_spec.as_ref().and_then(|spec| workload.template(spec));
         if metadata.owner_references.iter().any(is_derived)
@@ -291,10 +295,12 @@ fn for_workload(
     finding: &Finding,
     before: &[Finding],
 ) -> Finding {
-    let listed = violations::list(creation, &finding.status);
-    let is_existing = before.iter().any(|old| {
-        old.plugin.object == finding.plugin.object && violations::includes(&old.status, &finding.status)
-    });
+    let old = before.iter().find(|old| old.plugin.object == finding.plugin.object).map(|old| &old.status);
+    let is_existing = old.is_some_and(|old| violations::includes(old, &finding.status));
+
+    // The client learns only of the violations that block the update.
+    let added = old.and_then(|old| violations::without_existing(creation, &finding.status, [old, old]));
+    let listed = violations::list(creation, added.as_ref().unwrap_or(&finding.status));
 
     let denies_workloads = finding.plugin.policy_settings().workloads == Workloads::Deny;
     let is_failure = finding.status.code == Reason::InternalError.code();

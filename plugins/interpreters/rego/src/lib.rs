@@ -32,6 +32,7 @@ mod subresource;
 mod syntax;
 mod template;
 mod verdict;
+mod violation;
 
 use bindings::exports::orlop::admission::plugin::{self, Message, Outcome, Request, Verdict};
 use bindings::exports::orlop::extensions::{description, interpreter, request_reads};

@@ -3,11 +3,11 @@
 use crate::analysis::{self, Needs};
 use crate::flow::{self, Selection};
 use crate::syntax::{Reference, rule_name};
+use crate::violation::{self, Violation};
 use crate::{builtins, conventions, forms, grammar, heads, json, negation, patterns, program};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use regorus::unstable::{Module, Parser};
 use regorus::{Engine, PolicyLengthConfig, Source, Value};
-use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 const VIOLATION: &str = "data.template.violation";
@@ -78,8 +78,8 @@ impl Evaluator {
         self.engine.set_gather_prints(true);
     }
 
-    /// Returns the message of each violation.
-    pub(crate) fn evaluate(&mut self, input: Value, inventory: Value) -> Result<Vec<String>> {
+    pub(crate) fn evaluate(&mut self, input: Value, inventory: Value) -> Result<Vec<Violation>> {
+        let object = input["review"]["object"].clone();
         let violations = if self.needs.lookups.is_empty() {
             self.engine.set_input(input);
             self.engine.eval_rule(VIOLATION.to_owned())
@@ -93,7 +93,7 @@ impl Evaluator {
         for line in self.engine.take_prints()? {
             crate::log(crate::LOG_INFO, &line);
         }
-        messages(&violations?)
+        violation::list(&violations?, &self.input, &object)
     }
 }
 
@@ -133,22 +133,4 @@ fn parse_text(file: &str, text: String, is_v1: bool) -> Result<Module> {
         parser.enable_rego_v1()?;
     }
     parser.parse()
-}
-
-fn messages(violations: &Value) -> Result<Vec<String>> {
-    let violations: Vec<_> = match violations {
-        Value::Undefined => Vec::new(),
-        Value::Set(items) => items.iter().collect(),
-        // In Rego v1, `violation[x] if …` defines an object.
-        Value::Object(fields) => fields.keys().filter(|key| violations[*key] != Value::Bool(false)).collect(),
-        _ => bail!("`violation` must be a set"),
-    };
-
-    let mut distinct = BTreeSet::new();
-    for violation in violations {
-        let message =
-            json::string(&violation["msg"]).context("a violation must have the string field `msg`")?;
-        distinct.insert((&violation["details"], message));
-    }
-    Ok(distinct.into_iter().map(|(_, message)| message.to_owned()).collect())
 }

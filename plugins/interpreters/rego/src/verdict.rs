@@ -2,6 +2,7 @@
 
 use crate::inventory::List;
 use crate::program::{Action, Constraint, EnforcementPoint};
+use crate::violation::Violation;
 use crate::{Message, Outcome, Verdict};
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
@@ -11,12 +12,12 @@ const MAX_WARNINGS: usize = 16;
 const MAX_WARNING_BYTES: usize = 4096;
 /// Keeps a batch of denials below the host's limit for a result.
 const MAX_MESSAGE_BYTES: usize = 32 << 10;
-/// The JSON around the message of a cause.
-const CAUSE_OVERHEAD_BYTES: usize = 36;
+/// The JSON around the message of a cause, with its fingerprint.
+const CAUSE_OVERHEAD_BYTES: usize = 111;
 
 pub(crate) struct Findings {
     point: EnforcementPoint,
-    denials: Vec<String>,
+    denials: Vec<Violation>,
     warnings: Vec<String>,
     /// Why a constraint could not be decided.
     error: Option<String>,
@@ -34,24 +35,26 @@ impl Findings {
     }
 
     /// As in Gatekeeper, a failed evaluation is a violation. In a suite it is an error, so no test passes by accident.
-    pub(crate) fn add(&mut self, constraint: &Constraint, messages: Result<Vec<String>>) {
+    pub(crate) fn add(&mut self, constraint: &Constraint, violations: Result<Vec<Violation>>) {
         if self.point == EnforcementPoint::Gator {
-            match messages {
-                Ok(messages) => self.denials.extend(messages),
+            match violations {
+                Ok(violations) => self.denials.extend(violations),
                 Err(error) => self.error = Some(summarize(&error)),
             }
             return;
         }
 
         let denies = self.has_action(constraint, Action::Deny);
-        self.has_failed |= denies && messages.is_err();
-        for message in messages.unwrap_or_else(|error| vec![summarize(&error)]) {
+        self.has_failed |= denies && violations.is_err();
+
+        let failure = |error| vec![Violation { message: summarize(&error), fingerprint: String::new() }];
+        for Violation { message, fingerprint } in violations.unwrap_or_else(failure) {
             let message = format!("[{}] {message}", constraint.name);
             if !denies || self.has_action(constraint, Action::Warn) {
                 self.warnings.push(message.replace(char::is_control, " "));
             }
             if denies {
-                self.denials.push(message);
+                self.denials.push(Violation { message, fingerprint });
             }
         }
     }
@@ -69,7 +72,9 @@ impl Findings {
         // A denial takes precedence over an error, which the failure policy might ignore.
         let verdict = match &self.error {
             Some(error) if self.denials.is_empty() => with_outcome(Outcome::Fail(error.clone())),
-            _ if self.point == EnforcementPoint::Gator => with_status(&json!({"violations": self.denials})),
+            _ if self.point == EnforcementPoint::Gator => {
+                with_status(&json!({"violations": self.messages()}))
+            }
             _ if self.denials.is_empty() => allow(),
             _ => self.denial(),
         };
@@ -82,15 +87,20 @@ impl Findings {
         Verdict { messages: warnings.map(Message::Warning).collect(), ..verdict }
     }
 
+    fn messages(&self) -> Vec<&str> {
+        self.denials.iter().map(|denial| denial.message.as_str()).collect()
+    }
+
     /// The host compares the causes with those of the stored object, so they are listed either completely or not at all.
     fn denial(&self) -> Verdict {
-        let message = truncate(self.denials.join("\n"), MAX_MESSAGE_BYTES);
-        let cause_bytes: usize = self.denials.iter().map(|denial| denial.len() + CAUSE_OVERHEAD_BYTES).sum();
+        let message = truncate(self.messages().join("\n"), MAX_MESSAGE_BYTES);
+        let cause_bytes: usize =
+            self.denials.iter().map(|denial| denial.message.len() + CAUSE_OVERHEAD_BYTES).sum();
         let fits = message.len() + cause_bytes <= MAX_MESSAGE_BYTES;
         let mut status = json!({"code": 403, "reason": "Forbidden", "message": message});
 
         if fits && !self.has_failed && self.error.is_none() {
-            let causes = self.denials.iter().map(|denial| json!({"reason": "Violation", "message": denial}));
+            let causes = self.denials.iter().map(|denial| json!({"reason": "Violation", "message": denial.message, "field": denial.fingerprint}));
             status["details"] = json!({"causes": causes.collect::<Value>()});
         }
         with_status(&status)

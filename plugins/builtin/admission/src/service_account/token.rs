@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 /// Where containers find the token.
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const PREFIX: &str = "kube-api-access-";
+/// Upstream's suffix is random. With a fixed one, a policy that reads volumes sees no difference between similar pods.
+const NAME: &str = "kube-api-access-s4tkn";
 /// One hour plus seven seconds, which distinguishes this token from one requested for exactly an hour.
 const EXPIRATION_SECONDS: u32 = 60 * 60 + 7;
 
@@ -14,8 +16,7 @@ const EXPIRATION_SECONDS: u32 = 60 * 60 + 7;
 pub(crate) fn mount(patch: &mut Patch, pod: &Value) {
     let existing =
         list(pod, "/spec/volumes").iter().map(|v| text(v, "/name")).find(|n| n.starts_with(PREFIX));
-    let name = existing
-        .map_or_else(|| orlop_sdk::apimachinery::names::generate_name(PREFIX, seed(pod)), ToOwned::to_owned);
+    let name = existing.unwrap_or(NAME);
     let mut needed = false;
     for field in ["initContainers", "containers"] {
         let containers = pod.pointer("/spec").and_then(|s| s.get(field)).and_then(Value::as_array);
@@ -29,15 +30,8 @@ pub(crate) fn mount(patch: &mut Patch, pod: &Value) {
         }
     }
     if needed && existing.is_none() {
-        patch.append(pod, &["spec", "volumes"], vec![volume(&name)]);
+        patch.append(pod, &["spec", "volumes"], vec![volume(name)]);
     }
-}
-
-/// Derives the volume name's seed from the pod, so that identical pods get identical, reusable responses. The name only
-/// has to be unique within the pod.
-fn seed(pod: &Value) -> u64 {
-    let text = pod.to_string();
-    text.bytes().fold(0xCBF2_9CE4_8422_2325, |h: u64, b| (h ^ u64::from(b)).wrapping_mul(0x100_0000_01B3))
 }
 
 fn volume(name: &str) -> Value {

@@ -89,8 +89,49 @@ fn a_denial_lists_all_of_its_violations_or_none() {
         serde_json::from_slice::<Value>(&status).unwrap()["details"]["causes"].take()
     };
 
-    let expected = "[{reason: Violation, message: '[a] x'}, {reason: Violation, message: '[a] y'}]";
-    assert_eq!(causes(r#"msg := ["x", "y"][_]"#), yaml(expected));
+    let both = causes(r#"msg := ["x", "y"][_]"#);
+    let listed = both.as_array().unwrap().iter().map(|cause| json!([cause["reason"], cause["message"]]));
+    assert_eq!(Value::from_iter(listed), yaml("[[Violation, '[a] x'], [Violation, '[a] y']]"));
     assert_eq!(causes(r#"n := numbers.range(1, 1000)[_]; msg := sprintf("violation %d", [n])"#), Value::Null);
     assert_eq!(causes("msg := 1"), Value::Null);
+}
+
+#[test]
+fn violations_with_one_message_differ_by_their_details_or_else_by_what_the_template_reads() {
+    const STORED: &str = "{size: 5, other: 1, containers: [{name: a, add: [x]}]}";
+    let is_same = |details: &str, spec: &str| {
+        let rules = format!(
+            "violation[{{\"msg\": \"no\", \"details\": {details}}}] {{
+                input.review.object.spec.size > 3; input.review.object.spec.containers[_].add[_] != \"\" }}"
+        );
+        let [stored, updated] = [STORED, spec].map(|spec| {
+            let object = bytes(&format!("{{apiVersion: v1, kind: Pod, spec: {spec}}}"));
+            let Decision::Deny(status) = trace(&rules, "", &Request { object, ..pod() }).verdict.outcome
+            else {
+                panic!("{spec} is allowed")
+            };
+            status
+        });
+        stored == updated
+    };
+
+    assert!(is_same("{}", "{size: 5, other: 2, containers: [{name: b, add: [x]}]}"));
+    assert!(!is_same("{}", "{size: 500, other: 1, containers: [{name: a, add: [x]}]}"));
+    assert!(!is_same("{}", "{size: 5, other: 1, containers: [{name: a, add: [x, z]}]}"));
+    assert!(!is_same("{}", "{size: 5, other: 1, containers: [{name: a, add: [x]}, {name: b, add: [x]}]}"));
+
+    let whole = |metadata: &str| {
+        let object = bytes(&format!("{{apiVersion: v1, kind: Pod, metadata: {metadata}}}"));
+        let rules = ALWAYS.replace("true", "json.marshal(input.review.object)");
+        trace(&rules, "", &Request { object, ..pod() }).verdict.to_recorded()
+    };
+    assert_eq!(
+        whole("{name: a}"),
+        whole("{name: a, generation: 2, resourceVersion: '7', managedFields: []}")
+    );
+    assert_ne!(whole("{name: a}"), whole("{name: a, labels: {a: b}}"));
+
+    let details = r#"{"size": input.review.object.spec.size}"#;
+    assert!(is_same(details, "{size: 5, containers: [{add: [z]}]}"));
+    assert!(!is_same(details, "{size: 500, other: 1, containers: [{name: a, add: [x]}]}"));
 }
